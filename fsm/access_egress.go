@@ -1,10 +1,6 @@
 package fsm
 
-import (
-	"time"
-
-	"holdfast/fsm/internal/wire"
-)
+import "time"
 
 const (
 	// MaxEgressHosts bounds AttemptResult.Egress.
@@ -80,52 +76,4 @@ type HostTraffic struct {
 	ReceivedBytes int64  `cbor:"4,keyasint,omitempty"`
 	Denied        int64  `cbor:"5,keyasint,omitempty"`
 	Reason        string `cbor:"6,keyasint,omitempty"` // of the last denial
-}
-
-func readTraffic(w *wire.Reader) (list []HostTraffic) {
-	for n := w.Array(MaxEgressHosts); n > 0 && w.Err() == nil; n-- {
-		var t HostTraffic
-		f := w.Fields()
-		for f.Next(w) {
-			switch f.Key {
-			case 1:
-				t.Host = string(w.Text(maxHostBytes))
-			case 2:
-				t.Connections = int64(w.Uint(1<<63 - 1))
-			case 3:
-				t.SentBytes = int64(w.Uint(1<<63 - 1))
-			case 4:
-				t.ReceivedBytes = int64(w.Uint(1<<63 - 1))
-			case 5:
-				t.Denied = int64(w.Uint(1<<63 - 1))
-			case 6:
-				t.Reason = string(w.Text(maxDenialBytes))
-			default:
-				f.Unknown(w, "a host's traffic")
-			}
-		}
-		list = append(list, t)
-	}
-	if len(list) == 0 {
-		w.Fail("an empty array must be omitted")
-	}
-	return list
-}
-
-func writeTraffic(f *wire.MapWriter, key uint64, list []HostTraffic) {
-	if len(list) == 0 {
-		return
-	}
-	f.Key(key)
-	f.Buf = wire.AppendHead(f.Buf, wire.MajorArray, uint64(len(list)))
-	for _, t := range list {
-		item := wire.NewMapWriter(f.Buf)
-		item.Text(1, t.Host)
-		item.Int(2, t.Connections)
-		item.Int(3, t.SentBytes)
-		item.Int(4, t.ReceivedBytes)
-		item.Int(5, t.Denied)
-		item.Text(6, t.Reason)
-		f.Buf = item.Done()
-	}
 }

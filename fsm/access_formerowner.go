@@ -142,12 +142,6 @@ func (m *machine) dropExpiredTokens() {
 	}
 }
 
-// disownFormerTokens is the part of disown for revoked tokens.
-func (m *machine) disownFormerTokens(from, to string) {
-	changeOwner(m, FormerOwners, from, to, func(f *FormerOwner) *string { return &f.Owner })
-	changeOwner(m, FormerOwners, from, to, func(f *FormerOwner) *string { return &f.Creator })
-}
-
 // forgetRolesIn follows the deletion of a namespace, so that a namesake inherits nothing.
 func (m *machine) forgetRolesIn(namespace string) {
 	there := func(b Binding) bool { return b.Namespace == namespace }
@@ -160,3 +154,7 @@ func (m *machine) forgetRolesIn(namespace string) {
 		}
 	}
 }
+
+// FormerPrincipal returns the owner of what a deleted user has left behind. Nobody can
+// authenticate as it, so a new user of the same name inherits nothing.
+func FormerPrincipal(user string) string { return "deleted:" + user }

@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"fmt"
-	"strings"
 )
 
 const (
@@ -30,13 +29,6 @@ func ShapeNamespace(name string) string {
 
 // ValidateNamespace checks that a name is a DNS label (RFC 1123).
 func ValidateNamespace(name string) error { return validateDNSLabel("namespace", name) }
-
-func validateDNSLabel(what, name string) error {
-	if name == "" || len(name) > 63 || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" || strings.Trim(name, "-") != name {
-		return fmt.Errorf("invalid %s name %.70q: use 1 to 63 lower-case letters, digits and inner hyphens", what, name)
-	}
-	return nil
-}
 
 // Namespace is a tenant boundary.
 type Namespace struct {
@@ -116,91 +108,10 @@ func (c *PutNamespace) featureLevel() uint32 {
 	return Namespaces.Level
 }
 
-// CmdPutNamespace applies a PutNamespace.
-var CmdPutNamespace = DefineCommand(45, "put_namespace", 2, func(tx *Tx, c *PutNamespace) Result {
-	n, exists := FindNamespace(tx, c.Name)
-	switch {
-	case c.Update && !exists:
-		return tx.RequireNamespace(c.Name)
-	case c.Update:
-	case exists:
-		return refuse(CodeExists, "namespace %q already exists", c.Name)
-	case Namespaces.Len(tx) >= maxNamespaces:
-		return refuse(CodeConflict, "too many namespaces (max %d): delete some", maxNamespaces)
-	default:
-		n.CreatedAt = tx.Now()
-	}
-	known := n.Quota.SeparateGPUs
-	n.Quota = c.Quota
-	n.Quota.SeparateGPUs = tx.separateGPUs(n.Quota.Devices, known)
-	Namespaces.Put(tx, n)
-	return Result{}
-})
-
 // DeleteNamespace deletes an empty namespace. Its tokens, role bindings, files and
 // finished tasks go with it, so a later namespace of that name inherits nothing.
 type DeleteNamespace struct {
 	Name string `cbor:"1,keyasint"`
-}
-
-// CmdDeleteNamespace applies a DeleteNamespace.
-var CmdDeleteNamespace = DefineCommand(46, "delete_namespace", 2, func(tx *Tx, c *DeleteNamespace) Result {
-	if c.Name == DefaultNamespace {
-		return refuse(CodeConflict, "the default namespace cannot be deleted")
-	}
-	if !Namespaces.Delete(tx, c.Name) {
-		return tx.RequireNamespace(c.Name)
-	}
-	if u := tx.usageOf(c.Name); u.Queued+u.Running > 0 {
-		return refuse(CodeConflict, "namespace %q has %d unfinished tasks: cancel them or wait", c.Name, u.Queued+u.Running)
-	}
-	dropImageTraces(tx, c.Name)
-	dropWorkspaceEnds(tx, c.Name)
-	for section, def := range tableDefs {
-		if def == nil || !def.namespaced {
-			continue
-		}
-		if tx.tables.tree(uint8(section)).HasPrefix(c.Name + "/") {
-			return refuse(CodeConflict, "namespace %q still has %s: delete them first", c.Name, def.name)
-		}
-	}
-	dropBlobs(tx, c.Name)
-	tx.dropLedgerOf(c.Name)
-	if tx.cluster.Level >= leftoversLevel {
-		dropRowsOf(tx, c.Name)
-	}
-	for t := range tokens.Scan(tx, "", "") {
-		if t.Terms != nil && t.Terms.Namespace == c.Name {
-			tx.applyRevokeToken(&RevokeToken{ID: t.ID})
-		}
-	}
-	for b := range Bindings.Scan(tx, "", "") {
-		if b.Namespace == c.Name {
-			Bindings.Delete(tx, b.key())
-		}
-	}
-	tx.forgetRolesIn(c.Name)
-	tx.killStopping(func(a stoppingAttempt) bool { return a.Charge.Namespace == c.Name })
-	tx.forgetJobsOf(c.Name)
-	for t := tx.finished.head; t != nil; {
-		next := t.next
-		if t.shape.Namespace == c.Name {
-			tx.forget(t)
-		}
-		t = next
-	}
-	return Result{}
-})
-
-// dropRowsOf deletes a namespace's rows that describe work which is gone. A namesake would inherit them.
-func dropRowsOf(tx *Tx, namespace string) {
-	Prunings.Delete(tx, namespace)
-	deleteByPrefix(tx, PreviewRevocations, namespace+"/")
-	deleteByPrefix(tx, WorkspaceHeaderRules, namespace+"/")
-	deleteByPrefix(tx, failingOwners, namespace+"/")
-	deleteByPrefix(tx, failingUnits, namespace+"/")
-	deleteByPrefix(tx, preemptors, namespace+"/")
-	deleteByPrefix(tx, AwaitedChunks, namespace+"/")
 }
 
 func deleteByPrefix[Row any](tx *Tx, table *Table[Row], prefix string) {

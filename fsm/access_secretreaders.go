@@ -29,25 +29,3 @@ func (c *PutSecrets) readersOf(name string) (owners []string) {
 func (s StoredSecret) SetWhileEntitled(owner string, since int64) bool {
 	return s.Current().CreatedAt <= since || slices.Contains(s.Readers, owner)
 }
-
-// disownSecretReaders is the part of disown for StoredSecret.Readers. It precedes the other
-// parts: if an earlier namesake has left work, that must not get what was set after they had left.
-func (m *machine) disownSecretReaders(from, to string) {
-	var owners map[string]bool
-	for s := range Secrets.Scan(m, "", "") {
-		i := slices.Index(s.Readers, from)
-		if i < 0 {
-			continue
-		}
-		if owners == nil {
-			owners = m.ownersOfWork()
-		}
-		s.Readers = slices.Clone(s.Readers)
-		s.Readers[i] = to
-		if owners[to] {
-			s.Readers = slices.Delete(s.Readers, i, i+1)
-			chargeSecrets(m, s.Namespace, -secretReaderBytes)
-		}
-		Secrets.Put(m, s)
-	}
-}

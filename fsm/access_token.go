@@ -85,3 +85,33 @@ func (m *machine) applyRevokeToken(c *RevokeToken) Result {
 	m.changes = append(m.changes, Change{Kind: ChangeToken})
 	return Result{}
 }
+
+// TokenView is a stored token. The secret is nowhere, its hash is here.
+type TokenView struct {
+	ID        string
+	Name      string
+	Role      Role
+	Hash      [32]byte // SHA-256 of the secret
+	Expires   int64    // Unix ns, 0 = never
+	Uses      uint32   // RoleNode: how many nodes may join, 0 = no bound
+	Used      uint32
+	CreatedAt int64 // Unix ns
+
+	Terms    *TokenTerms    // nil for a plain token
+	Rotation *TokenRotation // nil before the first
+}
+
+// Tokens returns all tokens by ID, expired ones too.
+func (s *State) Tokens() []TokenView {
+	views := []TokenView{}
+	for t := range tokens.Scan(s, "", "") {
+		views = append(views, TokenView(t))
+	}
+	return views
+}
+
+// TokenByID returns one token. The caller checks its expiry by its own clock.
+func (s *State) TokenByID(id string) (TokenView, bool) {
+	t, ok := tokens.Get(s, id)
+	return TokenView(t), ok
+}

@@ -1,10 +1,9 @@
 package fsm
 
-import "strings"
-
-// FormerPrincipal returns the owner of what a deleted user has left behind. Nobody can
-// authenticate as it, so a new user of the same name inherits nothing.
-func FormerPrincipal(user string) string { return "deleted:" + user }
+import (
+	"slices"
+	"strings"
+)
 
 // disown passes all that a user owns or created to FormerPrincipal. It changes tasks,
 // so the command must not be refused afterwards. List every table with owners here.
@@ -82,5 +81,33 @@ func changeOwner[Row any](tx *Tx, table *Table[Row], from, to string, owner func
 			*owner(&row) = to
 			table.Put(tx, row)
 		}
+	}
+}
+
+// disownFormerTokens is the part of disown for revoked tokens.
+func (m *machine) disownFormerTokens(from, to string) {
+	changeOwner(m, FormerOwners, from, to, func(f *FormerOwner) *string { return &f.Owner })
+	changeOwner(m, FormerOwners, from, to, func(f *FormerOwner) *string { return &f.Creator })
+}
+
+// disownSecretReaders is the part of disown for StoredSecret.Readers. It precedes the other
+// parts: if an earlier namesake has left work, that must not get what was set after they had left.
+func (m *machine) disownSecretReaders(from, to string) {
+	var owners map[string]bool
+	for s := range Secrets.Scan(m, "", "") {
+		i := slices.Index(s.Readers, from)
+		if i < 0 {
+			continue
+		}
+		if owners == nil {
+			owners = m.ownersOfWork()
+		}
+		s.Readers = slices.Clone(s.Readers)
+		s.Readers[i] = to
+		if owners[to] {
+			s.Readers = slices.Delete(s.Readers, i, i+1)
+			chargeSecrets(m, s.Namespace, -secretReaderBytes)
+		}
+		Secrets.Put(m, s)
 	}
 }

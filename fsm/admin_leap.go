@@ -38,12 +38,3 @@ func (m *machine) leap(to int64) {
 		return true
 	})
 }
-
-// runTimerStart returns when a running task's timer began. A leap moves dueAt past the start,
-// and leaves startedAt alone: the worker and the leader must compute the same tolerance from it.
-func (t *task) runTimerStart(level uint32) int64 {
-	if level < LeapLevel {
-		return t.reservedSince()
-	}
-	return max(t.reservedSince(), t.dueAt)
-}

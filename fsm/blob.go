@@ -255,14 +255,8 @@ func touchBlob(tx *Tx, key string) {
 	}
 }
 
-// dropBlobs deletes the files of a namespace.
-func dropBlobs(tx *Tx, namespace string) {
-	for b := range Blobs.Scan(tx, namespace+"/", "") {
-		deleteBlob(tx, b)
-	}
-	for f := range StoredFiles.Scan(tx, namespace+"/", "") {
-		StoredFiles.Delete(tx, f.Key())
-	}
-	dropArchive(tx, namespace)
-	blobUsages.Delete(tx, namespace)
+// deleteBlob removes a blob's row, and those that describe its content.
+func deleteBlob(tx *Tx, b Blob) {
+	Blobs.Delete(tx, b.Key())
+	tx.onBlobDeleted(b)
 }

@@ -1,5 +1,7 @@
 package fsm
 
+import "slices"
+
 // ExpireBlobs ends the grace period of blobs, by key. The collector still keeps those
 // that are referenced.
 type ExpireBlobs struct {
@@ -19,5 +21,27 @@ func expireBlob(tx *Tx, key string) {
 		b.UsedAt = 0
 		Blobs.Put(tx, b)
 		expirePack(tx, b)
+	}
+}
+
+// expirePack ends the grace period of a blob's pack, if it is in one. The pack's other blobs still keep it.
+func expirePack(tx *Tx, b Blob) {
+	if b.Pack != "" {
+		expireBlob(tx, b.Namespace+"/"+b.Pack)
+	}
+}
+
+// expireSave ends the grace period of what only a superseded save used, so that
+// frequent saves do not fill the quota. The collector still keeps what is referenced.
+func expireSave(tx *Tx, digest string, next Blob) {
+	old, _ := Blobs.Get(tx, next.Namespace+"/"+digest)
+	kept := map[string]bool{}
+	for chunk := range next.Chunks() {
+		kept[chunk] = true
+	}
+	for _, digest := range append(slices.Collect(old.Chunks()), digest) {
+		if !kept[digest] {
+			expireBlob(tx, next.Namespace+"/"+digest)
+		}
 	}
 }

@@ -47,19 +47,6 @@ func rememberImage(tx *Tx, old ImportedImage) {
 	FormerImages.Put(tx, FormerImage{Namespace: old.Namespace, Name: old.Name, Digests: digests, Owner: old.Owner, RemovedAt: tx.Now()})
 }
 
-// dropImageTraces deletes the rows that no user made, so that they do not keep a namespace from being deleted.
-func dropImageTraces(tx *Tx, namespace string) {
-	if tx.cluster.Level < formerImagesLevel {
-		return
-	}
-	for _, former := range FormerImages.List(tx, namespace+"/") {
-		FormerImages.Delete(tx, FormerImages.Key(former))
-	}
-	for _, save := range WorkspaceSaves.List(tx, namespace+"/"+BuildImagePrefix) {
-		WorkspaceSaves.Delete(tx, WorkspaceSaves.Key(save))
-	}
-}
-
 // ForgetImage gives a name back to its registry, and deletes its imported image if there is one.
 type ForgetImage struct {
 	Namespace string `cbor:"1,keyasint"`

@@ -15,20 +15,3 @@ func releaseVersion(tx *Tx, digest string, next Blob) {
 	withdrawBlob(tx, next.Namespace, digest)
 	expireSave(tx, digest, next)
 }
-
-// withdrawVolumeBlobs withdraws the blobs of both states' volumes.
-// A restore keeps the blobs of both states, but only some of the rows that made them private.
-func withdrawVolumeBlobs(tx *Tx, own, backup View) {
-	for _, view := range []View{own, backup} {
-		for v := range Volumes.Scan(view, "", "") {
-			for _, digest := range v.Blobs() {
-				withdrawBlob(tx, v.Namespace, digest)
-			}
-		}
-		for _, pin := range append(VolumePins.List(view, ""), MemoryVolumes.List(view, "")...) {
-			for _, version := range pin.Versions {
-				withdrawBlob(tx, pin.Namespace, version.Blob)
-			}
-		}
-	}
-}

@@ -101,3 +101,31 @@ func checkSetFeatureLevel(body []byte) error {
 	}
 	return err
 }
+
+// Policy returns the rules of what specs may be granted, as SetPolicy gave them.
+func (s *State) Policy() string {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.m.cluster.Policy
+}
+
+// ClusterView is the cluster's identity. The slices are shared and must not
+// be changed.
+type ClusterView struct {
+	ClusterID    string
+	CACert       []byte
+	CAKey        []byte
+	Settings     Settings // with the bounds in force
+	FeatureLevel uint32
+}
+
+// Cluster returns the identity; not ok before InitCluster.
+func (s *State) Cluster() (ClusterView, bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	c, l := &s.m.cluster, s.m.limits
+	return ClusterView{
+		ClusterID: c.ID, CACert: c.CACert, CAKey: c.CAKey, FeatureLevel: c.Level,
+		Settings: Settings{QueueBound: l.QueueBound, FinishedKept: l.FinishedKept, RequestIDsKept: l.RequestIDsKept},
+	}, c.ID != ""
+}

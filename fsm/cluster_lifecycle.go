@@ -71,12 +71,3 @@ func (m *machine) actor() string {
 }
 
 var jobEvents = map[TaskState]string{Succeeded: EventJobSucceeded, Failed: EventJobFailed, Cancelled: EventJobCancelled}
-
-// announceJob leaves out all free text, because alerts quote the detail.
-func (m *machine) announceJob(j *Job) {
-	origin := "submitted by " + j.Owner
-	if j.Schedule != "" {
-		origin = "started by the schedule " + j.Schedule
-	}
-	m.announce(LifecycleEvent{Type: jobEvents[j.State], Namespace: j.Plan.Namespace, Name: j.ID.String(), By: m.actor(), Detail: origin})
-}

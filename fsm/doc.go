@@ -2,6 +2,33 @@
 // settings, and the commands that change them. Every node applies the same log
 // to it and gets the same state, down to the hash (promise P9).
 //
+// # Areas
+//
+// A file is named AREA.go or AREA_topic.go. From the top down:
+//
+//	hooks      what follows each event, in order, and the steps of a restore
+//	snapshot   writing and reading snapshots; backups and their preview
+//	admin      commands that visit many areas: users, namespaces, transfers, the time
+//	sched      claims, preemption, failing nodes and units, views of the plan and the queue
+//	job        jobs and schedules
+//	workspace  workspaces, templates, preview links
+//	volume     volumes and working copies
+//	task       submitting, the queue, fit, quotas, attempts, the archive; workers joining and leaving
+//	result     tasks' files, uploads, past attempts
+//	blob       blobs and images
+//	cluster    settings, the CA, alerts, notes on nodes, the ledger
+//	access     tokens, users, roles, sessions, keys, secrets, namespaces
+//	store      State, machine, tables, the command registry, decoding, frames
+//	spec       Spec, Shape, IDs, amounts, validation; no state
+//	levels     every feature level, with what it changed
+//
+// An area calls functions, and writes tables, only of itself and of lower areas. It may name any
+// type or constant, read any table, and call a hook (TestAreasCallOnlyDownward). The packages in
+// internal know nothing of the state.
+//
+// A level is compared, by >= or <, with a constant from levels.go or a table's Level. Every
+// branch for an old level stays, because old logs still take it.
+//
 // # What it must not do
 //
 // No clock, randomness, goroutine, channel, logging, input or output, and no

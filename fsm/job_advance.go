@@ -308,3 +308,12 @@ func (s *StepProgress) noteLoss(j *Job, at StepElement, t JobTask, kept *task, l
 		s.FirstLoss += ": " + kept.result.Message
 	}
 }
+
+// announceJob leaves out all free text, because alerts quote the detail.
+func (m *machine) announceJob(j *Job) {
+	origin := "submitted by " + j.Owner
+	if j.Schedule != "" {
+		origin = "started by the schedule " + j.Schedule
+	}
+	m.announce(LifecycleEvent{Type: jobEvents[j.State], Namespace: j.Plan.Namespace, Name: j.ID.String(), By: m.actor(), Detail: origin})
+}

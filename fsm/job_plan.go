@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -17,23 +16,6 @@ const (
 
 	jobStampBytes = 256 // what a job may add to a step's spec
 )
-
-// JobID numbers jobs from 1. Its text form is "j" and the number.
-type JobID uint64
-
-func (id JobID) String() string { return "j" + strconv.FormatUint(uint64(id), 10) }
-
-// Key returns the job's key in Jobs, which sorts the newest first.
-func (id JobID) Key() string { return strconv.FormatUint(^uint64(id), 16) }
-
-// ParseJobID reads the text form.
-func ParseJobID(s string) (JobID, error) {
-	n, _ := strconv.ParseUint(strings.TrimPrefix(s, "j"), 10, 60)
-	if n == 0 || JobID(n).String() != s {
-		return 0, fmt.Errorf("%.64q is not a job ID such as j12", s)
-	}
-	return JobID(n), nil
-}
 
 // JobPlan is what a job is to run. Only StorageQuota, and its steps' specs and MaxParallel, can change.
 type JobPlan struct {
@@ -126,13 +108,6 @@ func (s *StepPlan) Index(position int) int64 {
 		position -= r.Count
 	}
 	return 0
-}
-
-// Template returns the spec of the step's tasks. Validate ensures that it decodes.
-func (s *StepPlan) Template() *Spec {
-	spec := new(Spec)
-	_ = Unmarshal(s.Spec, spec)
-	return spec
 }
 
 // NeedName returns a need's kind (step, task or job) and its name or ID.

@@ -6,23 +6,6 @@ import "cmp"
 // free, so they leave a tenth to submissions that cannot wait. An array whose owner has work in line
 // leaves another tenth, because fair share can serve only those who have a task in the queue.
 
-// isRequeuedLoan reports whether a queued task is preemptible and has been on a node.
-func (t *task) isRequeuedLoan() bool { return t.shape.Preemptible && t.last != "" }
-
-// queuedAgainst returns the queued tasks that count against a new one. Preempted tasks were
-// admitted long ago, and return in any number. They count against more preemptible work once they
-// alone exceed the quota, which keeps the queue bounded.
-func (m *machine) queuedAgainst(n *Namespace, preemptible bool) int64 {
-	queued, requeued := m.usageOf(n.Name).Queued, m.requeued[n.Name]
-	switch {
-	case m.cluster.Level < sharedQueueLevel:
-		return queued
-	case preemptible:
-		return queued - min(requeued, n.Quota.QueuedTasks)
-	}
-	return queued - requeued
-}
-
 // queuePlacesFor returns how many tasks a step may add to its namespace's queue. It may be negative.
 func (m *machine) queuePlacesFor(j *Job, plan *StepPlan) int64 {
 	n, _ := FindNamespace(m, j.Plan.Namespace)

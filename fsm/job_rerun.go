@@ -340,3 +340,38 @@ func (m *machine) countJobTask(s *StepProgress, j *Job, at StepElement, t JobTas
 func (j *Job) startsInAnyOrder(step int) bool {
 	return j.Steps[step].Sparse || j.Plan.Steps[step].byElement() || j.orderOf(step) != nil
 }
+
+// MixedVolumes leaves out the volumes that the job itself publishes.
+func (r *Rerun) MixedVolumes() (mixed []MixedVolume) {
+	j := r.job
+	for step, progress := range j.Steps {
+		if len(progress.Volumes) == 0 || r.Kept(step) == 0 {
+			continue
+		}
+		for _, kept := range progress.Volumes {
+			next, read := r.nextVersion(kept.Name)
+			listed := slices.ContainsFunc(mixed, func(v MixedVolume) bool { return v.Name == kept.Name })
+			if read && next != kept.Read && !listed && !j.Plan.publishes(kept.Name) {
+				mixed = append(mixed, MixedVolume{kept.Name, kept.Read, next})
+			}
+		}
+	}
+	return mixed
+}
+
+// nextVersion returns what the first step that runs again with a volume would read of it.
+func (r *Rerun) nextVersion(volume string) (version uint64, read bool) {
+	j := r.job
+	for step, plan := range j.Plan.Steps {
+		mounts := slices.ContainsFunc(plan.Template().Shape.Volumes, func(mount VolumeMount) bool { return mount.Name == volume })
+		if !mounts || !r.Reopens(step) {
+			continue
+		}
+		if use, pinned := findUse(r.view, j.Plan.Namespace, pinUsers(0, StepRef{j.ID, step}), volume); pinned {
+			return use.Read, true
+		}
+		v, _ := FindVolume(r.view, j.Plan.Namespace, volume)
+		return v.Version, true
+	}
+	return 0, false
+}

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"iter"
 	"slices"
 )
@@ -40,15 +39,6 @@ func (p jobPage) at(position int) JobTask {
 }
 
 var jobPages = DefineTable(Table[jobPage]{Name: "job_tasks", Section: 143, Level: 2, Backup: BackupReplace, Key: jobPage.key})
-
-// sortableKey returns a table key that sorts as the numbers do.
-func sortableKey(numbers ...uint64) string {
-	key := make([]byte, 0, 24)
-	for _, n := range numbers {
-		key = binary.BigEndian.AppendUint64(key, n)
-	}
-	return string(key)
-}
 
 func jobPageOf(r Reader, step StepRef, position int) jobPage {
 	empty := jobPage{Step: step, Number: position / jobPageSize}

@@ -22,20 +22,6 @@ func (c *UpdateJob) featureLevel() uint32 {
 	return max(levelIf(c.Limits != TaskLimits{} || c.Held != nil, SteeringLevel), c.Limits.featureLevel())
 }
 
-// Change applies the update to a spec.
-func (c *UpdateJob) Change(spec *Spec) {
-	if c.RunTimeout != 0 {
-		spec.Shape.RunTimeout = c.RunTimeout
-	}
-	if c.Priority != nil {
-		spec.Shape.Priority = *c.Priority
-	}
-	if c.Held != nil {
-		spec.Shape.Held = *c.Held
-	}
-	c.Limits.Change(spec)
-}
-
 // CmdUpdateJob applies an UpdateJob.
 var CmdUpdateJob = DefineCommand(27, "update_job", RerunLevel, func(tx *Tx, c *UpdateJob) Result {
 	j, ok := tx.editJob(c.ID)
@@ -133,44 +119,4 @@ func (m *machine) withdrawExcess(j *Job, step int) {
 		}
 	}
 	m.reopenStep(j, step, unstarted[max(0, len(unstarted)-excess):])
-}
-
-// updateTask gives an unfinished task a new spec and shape. A running attempt is
-// assigned again, which tells its worker the new timeout.
-func (m *machine) updateTask(t *task, c *UpdateJob) {
-	var spec Spec
-	if t == nil || Unmarshal(t.spec, &spec) != nil {
-		return
-	}
-	change := *c
-	if t.state == Running {
-		change.Limits = TaskLimits{} // its node and its namespace count what it has
-	}
-	change.Change(&spec)
-	encodedShape, _ := Marshal(spec.Shape) // both were decoded from CBOR
-	encodedSpec, _ := Marshal(spec)
-	if string(encodedShape) == t.shape.key {
-		return
-	}
-	_ = m.replaceTaskSpec(t, encodedShape, encodedSpec) // the step's own spec, with the same change, was valid
-}
-
-func (m *machine) replaceTaskSpec(t *task, encodedShape, encodedSpec []byte) error {
-	updated, err := m.acquireShape(encodedShape)
-	if err != nil {
-		return err
-	}
-	m.touch(t)
-	m.releaseShape(t.shape)
-	m.tasks.specs -= uint64(len(t.spec))
-	m.tasks.specs += uint64(len(encodedSpec))
-	m.refile(t, func() { t.shape, t.spec = updated, encodedSpec })
-	m.setTimer(t)
-	switch {
-	case t.ready:
-		m.change(ChangeQueued, t, "")
-	case t.state == Running:
-		m.change(ChangeAssigned, t, t.node.id)
-	}
-	return nil
 }

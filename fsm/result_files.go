@@ -90,15 +90,6 @@ func (f TaskFiles) Key() string {
 // StoredFiles has a row for each task with stored outputs or logs.
 var StoredFiles = DefineTable(Table[TaskFiles]{Name: "task_files", Section: 123, Level: 2, Backup: BackupReplace, Key: TaskFiles.Key})
 
-// FilesOf returns the files of a task's latest attempt. They can outlive the task.
-func (s *State) FilesOf(namespace string, id TaskID) (TaskFiles, bool) {
-	f, ok := StoredFiles.Get(s, TaskFiles{Namespace: namespace, Task: id}.Key())
-	if t, kept := s.Task(id); !ok || kept && t.Attempt != f.Attempt {
-		return TaskFiles{}, false
-	}
-	return f, true
-}
-
 // SetTaskFiles records outputs or logs, and releases rows by key. Outputs are
 // accepted only from an attempt that is running or stopping.
 type SetTaskFiles struct {

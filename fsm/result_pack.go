@@ -74,10 +74,3 @@ func putPacked(tx *Tx, pack Blob, o PackedOutputs) {
 	b.Withdrawn = false
 	Blobs.Put(tx, b)
 }
-
-// expirePack ends the grace period of a blob's pack, if it is in one. The pack's other blobs still keep it.
-func expirePack(tx *Tx, b Blob) {
-	if b.Pack != "" {
-		expireBlob(tx, b.Namespace+"/"+b.Pack)
-	}
-}

@@ -25,11 +25,6 @@ type OutputTo struct {
 	Cluster   string       `cbor:"4,keyasint,omitempty"` // the ID of the one that admitted it
 }
 
-// Inherited reports whether a destination, which may be nil, came to a cluster in the backup of another.
-func (to *OutputTo) Inherited(clusterID string) bool {
-	return to != nil && to.Cluster != "" && to.Cluster != clusterID
-}
-
 // UploadBatch has multipart uploads of one attempt that may be unfinished. It is recorded before
 // the uploads begin, and again with their IDs before they get content. So every upload can be
 // found and aborted, which is also what keeps a replaced attempt from completing one.

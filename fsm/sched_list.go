@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"strings"
-	"time"
 
 	"holdfast/fsm/internal/wire"
 )
@@ -120,13 +119,26 @@ func specName(spec []byte) string {
 	return string(w.Text(len(spec)))
 }
 
-// specGrace reads Spec.KillGrace of a canonical encoding, without decoding the rest.
-func specGrace(spec []byte) time.Duration {
-	w := wire.NewReader(spec)
-	for f := w.Fields(); f.Next(&w) && f.Key <= 9; w.Skip(wire.MaxDepth) {
-		if f.Key == 9 {
-			return time.Duration(w.Uint(uint64(maxGrace)))
-		}
+// Task returns one task.
+func (s *State) Task(id TaskID) (*TaskView, bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	t := s.m.tasks.get(id)
+	if t == nil {
+		return nil, false
 	}
-	return 0
+	v := s.m.viewWithClaim(t)
+	if t.mayHavePast() {
+		v.Past = PastAttempts(s.m, id)
+	}
+	return v, true
+}
+
+// FilesOf returns the files of a task's latest attempt. They can outlive the task.
+func (s *State) FilesOf(namespace string, id TaskID) (TaskFiles, bool) {
+	f, ok := StoredFiles.Get(s, TaskFiles{Namespace: namespace, Task: id}.Key())
+	if t, kept := s.Task(id); !ok || kept && t.Attempt != f.Attempt {
+		return TaskFiles{}, false
+	}
+	return f, true
 }

@@ -2,19 +2,11 @@ package fsm
 
 import "cmp"
 
-// This file defines the three orders that a priority decides: that of one user's tasks, that
+// A priority decides three orders: that of one user's tasks (CompareOwn), that
 // between users, and who preempts whom. Fair share, which breaks ties between users, is the scheduler's.
 
 // DefaultPriority is the priority of a task that names none.
 const DefaultPriority = 50
-
-// Rank orders one user's tasks: by priority, and then ordinary before preemptible. Higher goes first.
-func (s *Shape) Rank() int { return rank(s.Priority, s.Preemptible) }
-
-// CompareOwn is negative if the first of two tasks of one user starts before the second.
-func CompareOwn(a *Shape, aID TaskID, b *Shape, bID TaskID) int {
-	return cmp.Or(cmp.Compare(b.Rank(), a.Rank()), cmp.Compare(aID, bID))
-}
 
 // PublicRank is a shape's Rank against other users.
 func (q *Quota) PublicRank(s *Shape) int { return rank(q.publicPriority(s), s.Preemptible) }
@@ -23,13 +15,6 @@ func (q *Quota) PublicRank(s *Shape) int { return rank(q.publicPriority(s), s.Pr
 // The cap applies here because a task may have been queued before it was set.
 func (q *Quota) publicPriority(s *Shape) uint8 {
 	return q.CapPriority(max(s.Priority, DefaultPriority))
-}
-
-func rank(priority uint8, preemptible bool) int {
-	if preemptible {
-		return 2 * int(priority)
-	}
-	return 2*int(priority) + 1
 }
 
 // Precedence says which preemptible attempts a task may stop. The zero value stops none.

@@ -2,11 +2,7 @@ package fsm
 
 import (
 	"cmp"
-	"slices"
 	"time"
-
-	"holdfast/fsm/internal/heap"
-	"holdfast/fsm/internal/wire"
 )
 
 // This file derives what the scheduler needs for fair share, reservation and
@@ -37,59 +33,12 @@ type UserView struct {
 	PreemptsAfter int64 // see the function of that name
 }
 
-// backlog holds a user's non-empty classes, by rank and then by age.
-type backlog struct {
-	userKey
-	classes heap.Min[*backlogClass]
-	ready   int // tasks
-}
-
-type backlogClass class
-
-func (c *backlogClass) SetPos(p int) { c.backlogPos = p }
-func (c *backlogClass) Less(o *backlogClass) bool {
-	return CompareOwn(&c.shape, c.head, &o.shape, o.head) < 0
-}
-
 // compare orders classes by namespace, rank and age.
 func (c *backlogClass) compare(o *backlogClass) int {
 	if c.shape.Namespace != o.shape.Namespace {
 		return cmp.Compare(c.shape.Namespace, o.shape.Namespace)
 	}
 	return CompareOwn(&c.shape, c.head, &o.shape, o.head)
-}
-
-func (m *machine) findBacklog(user userKey) (at int, found bool) {
-	return slices.BinarySearchFunc(m.backlogs, user, func(b backlog, u userKey) int {
-		return cmp.Or(cmp.Compare(b.namespace, u.namespace), cmp.Compare(b.owner, u.owner))
-	})
-}
-
-// countReady requires that the class is in its backlog.
-func (m *machine) countReady(c *class, tasks int) {
-	at, _ := m.findBacklog(userKey{c.shape.Namespace, c.owner})
-	m.backlogs[at].ready += tasks
-	m.ready += tasks
-}
-
-// moveInBacklog follows a change of a class's head.
-func (m *machine) moveInBacklog(c *class) {
-	user := userKey{c.shape.Namespace, c.owner}
-	at, found := m.findBacklog(user)
-	if !found {
-		m.backlogs = slices.Insert(m.backlogs, at, backlog{userKey: user})
-	}
-	switch classes := &m.backlogs[at].classes; {
-	case c.backlogPos == 0:
-		classes.Push((*backlogClass)(c))
-	case c.head != 0:
-		classes.Fix(c.backlogPos)
-	default:
-		classes.Remove(c.backlogPos)
-		if classes.Len() == 0 {
-			m.backlogs = slices.Delete(m.backlogs, at, at+1)
-		}
-	}
 }
 
 // viewNamespace takes a name as a Shape stores it.
@@ -193,14 +142,3 @@ const (
 	specKeyElement = 29
 	specKeyMaxCPU  = 100
 )
-
-// specField returns one encoded field of a spec without decoding the rest, or nil.
-func specField(spec []byte, key uint64) []byte {
-	w := wire.NewReader(spec)
-	for f := w.Fields(); f.Next(&w); w.Skip(wire.MaxDepth) {
-		if f.Key == key {
-			return w.Raw(MaxSpecBytes)
-		}
-	}
-	return nil
-}

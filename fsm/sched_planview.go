@@ -100,22 +100,6 @@ func (m *machine) viewWorker(n *node) WorkerView {
 	return w
 }
 
-func (n *node) workerView(slots int) WorkerView {
-	return WorkerView{
-		ID:               n.id,
-		Labels:           n.desc.Labels,
-		Abilities:        n.desc.Abilities,
-		FreeCPUMillis:    max(0, int64(n.desc.CPUMillis)-n.used.CPUMillis),
-		FreeMemoryBytes:  max(0, int64(n.desc.MemoryBytes)-n.used.MemoryBytes),
-		TotalCPUMillis:   int64(n.desc.CPUMillis),
-		TotalMemoryBytes: int64(n.desc.MemoryBytes),
-		Running:          n.running.n,
-		FreeSlots:        max(0, slots-n.attempts()),
-		Devices:          n.devices,
-		CPULimitMillis:   n.cpuLimit,
-	}
-}
-
 // view merges the two parts of the line by ID.
 func (c *class) view(limit int) ClassView {
 	ready := c.fresh.n + c.back.Len()
@@ -139,4 +123,19 @@ func (c *class) view(limit int) ClassView {
 	for ; fresh != nil && add(fresh); fresh = fresh.next {
 	}
 	return v
+}
+
+// Worker returns a registered node as the scheduler would see it, also while it takes no tasks.
+func (s *State) Worker(id NodeID) (w WorkerView, ok bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	n := s.m.nodes[id]
+	if n == nil || !n.registered {
+		return w, false
+	}
+	w = s.m.viewWorker(n)
+	if w.Devices.KeptByDefault {
+		w.Devices.Waiver = s.m.reserveWaiver()
+	}
+	return w, true
 }

@@ -17,34 +17,6 @@ const (
 	ClaimTimeout = MaxPreemptibleGrace + CheckpointTime
 )
 
-// Preemptions counts preempted attempts.
-type Preemptions struct {
-	Count      int64 `cbor:"1,keyasint,omitempty"`
-	LostMillis int64 `cbor:"2,keyasint,omitempty"` // the part of their time that no checkpoint has kept
-}
-
-// LostSeconds returns LostMillis in seconds.
-func (p Preemptions) LostSeconds() float64 { return float64(p.LostMillis) / 1000 }
-
-func (p Preemptions) plus(o Preemptions) Preemptions {
-	return Preemptions{p.Count + o.Count, p.LostMillis + o.LostMillis}
-}
-
-func (t *task) preemptions() Preemptions {
-	if t.preempted == nil {
-		return Preemptions{}
-	}
-	return *t.preempted
-}
-
-// queueTimeout no longer applies once a preemptible task has had to give up its place.
-func (t *task) queueTimeout() time.Duration {
-	if t.preempted != nil || t.shape.Preemptible && t.result.returned() {
-		return 0
-	}
-	return t.shape.QueueTimeout
-}
-
 // countPreemption records the task's last attempt for the task, its job, its owner and the cluster.
 func (m *machine) countPreemption(t *task) {
 	namespace := NamespaceName(t.shape.Namespace)
@@ -84,10 +56,6 @@ type Loan struct {
 // Borrowed reports whether the loan's namespace is beyond its quota.
 func (l *Loan) Borrowed() bool { return l.Excess != Resources{} }
 
-func (t *task) loan(count int64) Loan {
-	return Loan{Node: t.node.id, Owner: t.owner.name, Shape: &t.shape.class.shape, CPULimitMillis: t.cpuLimit(), Count: count}
-}
-
 // loanWithModels is task.loan for the scheduler.
 func (m *machine) loanWithModels(t *task, count int64) Loan {
 	l := t.loan(count)
@@ -108,21 +76,6 @@ func (m *machine) loansOn(n *node) (list []Loan) {
 		}
 	}
 	return list
-}
-
-// countLoan adds to node.loans.
-func (n *node) countLoan(l Loan) {
-	at := slices.IndexFunc(n.loans, func(o Loan) bool {
-		return o.Shape == l.Shape && o.Owner == l.Owner && o.CPULimitMillis == l.CPULimitMillis
-	})
-	switch {
-	case at < 0:
-		n.loans = append(n.loans, l)
-	case n.loans[at].Count+l.Count == 0:
-		n.loans = slices.Delete(n.loans, at, at+1)
-	default:
-		n.loans[at].Count += l.Count
-	}
 }
 
 // loanOf returns the zero Loan for a running task that is not preemptible, and for a victim that
@@ -204,14 +157,6 @@ func (v PlanView) WorkersWithout(p Precedence) []WorkerView {
 		}
 	}
 	return workers
-}
-
-// With counts so many running tasks of a shape.
-func (u NamespaceUsage) With(s *Shape, times int64) NamespaceUsage {
-	if s.Preemptible {
-		u.Preemptible = u.Preemptible.Plus(s.Charge(), times)
-	}
-	return u.Plus(s.Charge(), times)
 }
 
 // Borrowed returns by how much a namespace's preemptible tasks exceed its quota.

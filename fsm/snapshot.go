@@ -85,12 +85,6 @@ func (m *machine) meta() metaRecord {
 	}
 }
 
-// keep stores the old value of a task. Called by machine.touch.
-func (snap *Snapshot) keep(t *task) {
-	page := uint64(t.id) >> pageBits
-	snap.saved[page] = append(snap.saved[page], t)
-}
-
 // Index returns the index of the last entry in the snapshot.
 func (snap *Snapshot) Index() uint64 { return snap.meta.Index }
 

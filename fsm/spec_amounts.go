@@ -80,16 +80,6 @@ func (w *WorkerView) Total() Resources {
 	return Resources{CPUMillis: w.TotalCPUMillis, MemoryBytes: w.TotalMemoryBytes, DiskBytes: w.Disk.TotalBytes, Devices: w.Devices.Total}
 }
 
-// Available returns the free capacity that a task may take. It has devices only if the task wants some.
-func (w *WorkerView) Available(s *Shape) Resources {
-	cpu, memory := w.FreeFor(s)
-	free := Resources{CPUMillis: cpu, MemoryBytes: memory, DiskBytes: w.Disk.Free()}
-	if s.Devices != "" {
-		free.Devices = w.Devices.Free()
-	}
-	return free
-}
-
 // Take counts one attempt's reservation, or with -1 undoes that.
 func (w *WorkerView) Take(reservation Resources, sign int64) {
 	w.FreeCPUMillis -= sign * reservation.CPUMillis
@@ -109,4 +99,25 @@ func (w *WorkerView) Idle() WorkerView {
 	idle.FreeSlots = max(1, w.FreeSlots+w.Running)
 	idle.Running, idle.CPULimitMillis = 0, 0
 	return idle
+}
+
+// Preemptions counts preempted attempts.
+type Preemptions struct {
+	Count      int64 `cbor:"1,keyasint,omitempty"`
+	LostMillis int64 `cbor:"2,keyasint,omitempty"` // the part of their time that no checkpoint has kept
+}
+
+// LostSeconds returns LostMillis in seconds.
+func (p Preemptions) LostSeconds() float64 { return float64(p.LostMillis) / 1000 }
+
+func (p Preemptions) plus(o Preemptions) Preemptions {
+	return Preemptions{p.Count + o.Count, p.LostMillis + o.LostMillis}
+}
+
+// With counts so many running tasks of a shape.
+func (u NamespaceUsage) With(s *Shape, times int64) NamespaceUsage {
+	if s.Preemptible {
+		u.Preemptible = u.Preemptible.Plus(s.Charge(), times)
+	}
+	return u.Plus(s.Charge(), times)
 }

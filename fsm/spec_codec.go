@@ -68,25 +68,6 @@ func decodeCanonical(mode cbor.DecMode, b []byte, v any) error {
 	return nil
 }
 
-// NewCommand encodes a command of the given type in its current version. Body
-// is the struct that belongs to the type, nil for CmdTick. A zero request ID
-// asks for no protection against being applied twice.
-func NewCommand(t CommandType, id RequestID, principal string, body any) ([]byte, error) {
-	info, ok := commandInfo(t)
-	if !ok {
-		return nil, fmt.Errorf("encode command: unknown type %d", t)
-	}
-	c := Command{Version: info.version, Type: t, RequestID: id, Principal: principal}
-	if body != nil {
-		raw, err := encMode.Marshal(body)
-		if err != nil {
-			return nil, fmt.Errorf("encode %s: %w", t, err)
-		}
-		c.Body = raw
-	}
-	return EncodeCommand(c)
-}
-
 // EncodeCommand encodes a command whose body is already encoded.
 func EncodeCommand(c Command) ([]byte, error) {
 	b, err := encMode.Marshal(c)

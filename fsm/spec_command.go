@@ -90,21 +90,6 @@ type Report struct {
 	Reports     []AttemptReport `cbor:"3,keyasint"`
 }
 
-// Node is a node as it describes itself, and what the cluster knows of it.
-type Node struct {
-	ID           NodeID   `cbor:"1,keyasint"`
-	Name         string   `cbor:"2,keyasint,omitempty"`
-	Addr         string   `cbor:"3,keyasint"` // host:port, UDP for nodes and TCP for clients
-	Version      string   `cbor:"4,keyasint,omitempty"`
-	CPUMillis    uint32   `cbor:"5,keyasint,omitempty"` // 0 = takes no tasks
-	MemoryBytes  uint64   `cbor:"6,keyasint,omitempty"`
-	Labels       []Label  `cbor:"7,keyasint,omitempty"` // sorted by key
-	Abilities    []string `cbor:"8,keyasint,omitempty"` // sorted
-	Incarnation  uint64   `cbor:"9,keyasint"`           // one per start of the process
-	FeatureLevel uint32   `cbor:"10,keyasint,omitempty"`
-	Weaker       []string `cbor:"11,keyasint,omitempty"` // walls that its sandboxes do without, sorted
-}
-
 // RegisterNode says that a node's process is there. Another incarnation than
 // the one known means that the node restarted: its attempts are lost. The node
 // must have been admitted, and not removed.

@@ -322,3 +322,21 @@ func (q Quota) ExceededKind(u NamespaceUsage, s *Shape) string {
 	}
 	return ""
 }
+
+// plusGPUs returns the devices that count against a quota.
+func (d Devices) plusGPUs(other uint8) Devices {
+	if other == 0 {
+		return d
+	}
+	return d.Plus(DevicesOf(gpuKind, int64(other)), 1)
+}
+
+func (s *Shape) chargedDevices() Devices { return s.Devices.plusGPUs(s.OtherGPUs) }
+
+// Counted returns charged devices as they count against the quota.
+func (q Quota) Counted(charged Devices) Devices {
+	for kind := range q.SeparateGPUs.All() {
+		charged = charged.With(gpuKind, max(0, charged.Count(gpuKind)-charged.Count(kind)))
+	}
+	return charged
+}

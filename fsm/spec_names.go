@@ -9,14 +9,6 @@ func name(names []string, i int) string {
 	return "unknown(" + strconv.Itoa(i) + ")"
 }
 
-// String returns the command's name, as in submit.
-func (t CommandType) String() string {
-	if def, ok := commandInfo(t); ok {
-		return def.name
-	}
-	return name(nil, int(t))
-}
-
 var stateNames = []string{Queued: "queued", Running: "running", Succeeded: "succeeded",
 	Failed: "failed", Cancelled: "cancelled", Expired: "expired"}
 

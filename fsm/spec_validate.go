@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"strings"
 	"time"
 	"unicode/utf8"
 )
@@ -180,4 +181,11 @@ func (c *Constraint) Matches(labels []Label) bool {
 		return !found
 	}
 	return false
+}
+
+func validateDNSLabel(what, name string) error {
+	if name == "" || len(name) > 63 || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" || strings.Trim(name, "-") != name {
+		return fmt.Errorf("invalid %s name %.70q: use 1 to 63 lower-case letters, digits and inner hyphens", what, name)
+	}
+	return nil
 }

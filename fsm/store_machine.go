@@ -175,3 +175,9 @@ func (m *machine) touch(t *task) {
 	t.gen = m.gen
 	t.index = m.index
 }
+
+// keep stores the old value of a task. Called by machine.touch.
+func (snap *Snapshot) keep(t *task) {
+	page := uint64(t.id) >> pageBits
+	snap.saved[page] = append(snap.saved[page], t)
+}

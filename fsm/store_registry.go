@@ -20,34 +20,6 @@ type commandDef struct {
 // commandDefs is indexed by type.
 var commandDefs [256]commandDef
 
-func init() {
-	defineRaw(CmdSubmit, "submit", 1, (*machine).applySubmit, func(body []byte) error {
-		subs, err := decodeSubmit(body, nil)
-		for i := 0; i < len(subs) && err == nil; i++ {
-			_, err = decodeShape(subs[i].encodedShape)
-		}
-		return err
-	})
-	defineRaw(CmdAssign, "assign", 1, (*machine).applyAssign, func(body []byte) error {
-		_, err := decodeAssign(body, nil, func([]byte) *node { return nil })
-		return err
-	})
-	defineRaw(CmdReport, "report", 1, (*machine).applyReport, func(body []byte) error {
-		_, _, _, err := decodeReport(body, nil)
-		return err
-	})
-	defineRaw(CmdTick, "tick", 1, (*machine).applyTick, checkTick)
-	defineRaw(CmdSetFeatureLevel, "set_feature_level", 1, (*machine).applySetFeatureLevel, checkSetFeatureLevel)
-	DefineCommand(CmdCancel, "cancel", 1, (*machine).applyCancel)
-	DefineCommand(CmdRegisterNode, "register_node", 1, (*machine).applyRegisterNode)
-	DefineCommand(CmdExpireWorker, "expire_worker", 1, (*machine).applyExpireWorker)
-	DefineCommand(CmdDrainNode, "drain_node", 1, (*machine).applyDrainNode)
-	DefineCommand(CmdRemoveNode, "remove_node", 1, (*machine).applyRemoveNode)
-	DefineCommand(CmdAdmitNode, "admit_node", 1, (*machine).applyAdmitNode)
-	DefineCommand(CmdInitCluster, "init_cluster", 1, (*machine).applyInitCluster)
-	DefineCommand(CmdSetPolicy, "set_policy", 1, (*machine).applySetPolicy)
-}
-
 // DefineCommand registers a command during package initialization and returns
 // its type. It panics if the type or the name is taken.
 //
@@ -169,4 +141,31 @@ func CheckForeign(cmd []byte) error {
 		return err
 	}
 	return nil
+}
+
+// NewCommand encodes a command of the given type in its current version. Body
+// is the struct that belongs to the type, nil for CmdTick. A zero request ID
+// asks for no protection against being applied twice.
+func NewCommand(t CommandType, id RequestID, principal string, body any) ([]byte, error) {
+	info, ok := commandInfo(t)
+	if !ok {
+		return nil, fmt.Errorf("encode command: unknown type %d", t)
+	}
+	c := Command{Version: info.version, Type: t, RequestID: id, Principal: principal}
+	if body != nil {
+		raw, err := encMode.Marshal(body)
+		if err != nil {
+			return nil, fmt.Errorf("encode %s: %w", t, err)
+		}
+		c.Body = raw
+	}
+	return EncodeCommand(c)
+}
+
+// String returns the command's name, as in submit.
+func (t CommandType) String() string {
+	if def, ok := commandInfo(t); ok {
+		return def.name
+	}
+	return name(nil, int(t))
 }

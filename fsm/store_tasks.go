@@ -207,3 +207,29 @@ func (tt *taskTable) descend(from TaskID, limit int, f func(*task) bool) TaskID 
 	}
 	return 0
 }
+
+func (m *machine) stopping(t *task) bool {
+	return m.cluster.Level >= stoppingOutputsLevel && t.state == Cancelled && t.stopping > 0
+}
+
+// findBatch returns where a running task is: the index of its batch among its node's, and its own in that.
+func (t *task) findBatch() (batch, position int, found bool) {
+	if t.shape.BatchSize == 0 {
+		return 0, 0, false
+	}
+	for i, b := range t.node.batches {
+		if position, found := slices.BinarySearch(b.Tasks, t.id); found {
+			return i, position, true
+		}
+	}
+	return 0, 0, false
+}
+
+// reservedSince returns when a task got the reservation that it holds. startedAt stays the
+// time of the assignment, from which both the leader and the worker derive a lease's extension.
+func (t *task) reservedSince() int64 {
+	if batch, _, found := t.findBatch(); found {
+		return t.node.batches[batch].Since
+	}
+	return t.startedAt
+}

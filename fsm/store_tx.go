@@ -15,22 +15,6 @@ func (m *machine) Now() int64 { return m.now }
 // Principal returns who proposed the command.
 func (m *machine) Principal() string { return string(m.principal) }
 
-// Submit queues tasks for an owner as CmdSubmit does: all of them or none.
-func (m *machine) Submit(owner string, tasks ...Submission) Result {
-	var r Result
-	body, err := encMode.Marshal(Submit{tasks})
-	if err == nil {
-		err = validateText("owner", owner, 0, maxNameBytes)
-	}
-	if err == nil {
-		r, err = m.applySubmit(&envelope{principal: []byte(owner), body: body})
-	}
-	if err != nil {
-		return refuse(CodeInvalid, "%v", err)
-	}
-	return r
-}
-
 // RefusedError is a refused command's Result as an error.
 type RefusedError struct{ Result }
 

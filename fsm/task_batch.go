@@ -16,19 +16,6 @@ type taskBatch struct {
 	Since int64    `cbor:"2,keyasint"` // when the first got its turn, in Unix ns
 }
 
-// findBatch returns where a running task is: the index of its batch among its node's, and its own in that.
-func (t *task) findBatch() (batch, position int, found bool) {
-	if t.shape.BatchSize == 0 {
-		return 0, 0, false
-	}
-	for i, b := range t.node.batches {
-		if position, found := slices.BinarySearch(b.Tasks, t.id); found {
-			return i, position, true
-		}
-	}
-	return 0, 0, false
-}
-
 // follows returns the task whose end a running task awaits, or 0.
 func (t *task) follows() TaskID {
 	batch, position, _ := t.findBatch()
@@ -41,15 +28,6 @@ func (t *task) follows() TaskID {
 func (t *task) sharesBatch() bool {
 	batch, _, found := t.findBatch()
 	return found && len(t.node.batches[batch].Tasks) > 1
-}
-
-// reservedSince returns when a task got the reservation that it holds. startedAt stays the
-// time of the assignment, from which both the leader and the worker derive a lease's extension.
-func (t *task) reservedSince() int64 {
-	if batch, _, found := t.findBatch(); found {
-		return t.node.batches[batch].Since
-	}
-	return t.startedAt
 }
 
 // openBatch starts a batch with a task that was just assigned.

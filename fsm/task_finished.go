@@ -90,7 +90,3 @@ func (s *State) Stopping(id TaskID) bool {
 	t := s.m.tasks.get(id)
 	return t != nil && s.m.stopping(t)
 }
-
-func (m *machine) stopping(t *task) bool {
-	return m.cluster.Level >= stoppingOutputsLevel && t.state == Cancelled && t.stopping > 0
-}

@@ -98,21 +98,6 @@ func (w *WorkerView) lacksCapacity(s *Shape) (lack Lack) {
 	return lack
 }
 
-// Worker returns a registered node as the scheduler would see it, also while it takes no tasks.
-func (s *State) Worker(id NodeID) (w WorkerView, ok bool) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	n := s.m.nodes[id]
-	if n == nil || !n.registered {
-		return w, false
-	}
-	w = s.m.viewWorker(n)
-	if w.Devices.KeptByDefault {
-		w.Devices.Waiver = s.m.reserveWaiver()
-	}
-	return w, true
-}
-
 // workerFor returns a node as the state machine weighs it for one task.
 func (m *machine) workerFor(n *node, s *Shape) WorkerView {
 	w := n.workerView(m.limits.RunningPerNode)
@@ -144,4 +129,30 @@ func (m *machine) hasSpace(n *node, s *Shape) bool {
 func (m *machine) couldRun(n *node, s *Shape) bool {
 	w := m.workerFor(n, s)
 	return m.takesTasks(n) && w.CouldRun(s)
+}
+
+// Available returns the free capacity that a task may take. It has devices only if the task wants some.
+func (w *WorkerView) Available(s *Shape) Resources {
+	cpu, memory := w.FreeFor(s)
+	free := Resources{CPUMillis: cpu, MemoryBytes: memory, DiskBytes: w.Disk.Free()}
+	if s.Devices != "" {
+		free.Devices = w.Devices.Free()
+	}
+	return free
+}
+
+func (n *node) workerView(slots int) WorkerView {
+	return WorkerView{
+		ID:               n.id,
+		Labels:           n.desc.Labels,
+		Abilities:        n.desc.Abilities,
+		FreeCPUMillis:    max(0, int64(n.desc.CPUMillis)-n.used.CPUMillis),
+		FreeMemoryBytes:  max(0, int64(n.desc.MemoryBytes)-n.used.MemoryBytes),
+		TotalCPUMillis:   int64(n.desc.CPUMillis),
+		TotalMemoryBytes: int64(n.desc.MemoryBytes),
+		Running:          n.running.n,
+		FreeSlots:        max(0, slots-n.attempts()),
+		Devices:          n.devices,
+		CPULimitMillis:   n.cpuLimit,
+	}
 }

@@ -69,16 +69,6 @@ func (o DeviceOffer) OtherGPUsIn(wanted Devices) uint8 {
 	return uint8(wanted.filter(func(kind string, _ int64) bool { return o.OtherGPUs.Count(kind) > 0 }).Sum())
 }
 
-// plusGPUs returns the devices that count against a quota.
-func (d Devices) plusGPUs(other uint8) Devices {
-	if other == 0 {
-		return d
-	}
-	return d.Plus(DevicesOf(gpuKind, int64(other)), 1)
-}
-
-func (s *Shape) chargedDevices() Devices { return s.Devices.plusGPUs(s.OtherGPUs) }
-
 // countOtherGPUs corrects a ready task whose devices were not known to be GPUs at its
 // submission, as when their node was down. The scheduler then considers it again.
 func (m *machine) countOtherGPUs(t *task, n *node) (corrected bool) {
@@ -95,14 +85,6 @@ func (m *machine) countOtherGPUs(t *task, n *node) (corrected bool) {
 	encodedShape, _ := Marshal(shape) // both were decoded from CBOR
 	encodedSpec, _ := Marshal(spec)
 	return m.replaceTaskSpec(t, encodedShape, encodedSpec) == nil
-}
-
-// Counted returns charged devices as they count against the quota.
-func (q Quota) Counted(charged Devices) Devices {
-	for kind := range q.SeparateGPUs.All() {
-		charged = charged.With(gpuKind, max(0, charged.Count(gpuKind)-charged.Count(kind)))
-	}
-	return charged
 }
 
 // separateGPUs returns the limits of those kinds of GPUs whose own limit exceeds that of all GPUs,

@@ -43,24 +43,6 @@ func (m *machine) waitForHome(t *task, home NodeID, since int64) time.Duration {
 	return homeWait - durationBetween(note.LostAt, since)
 }
 
-// MayRunAgain reports whether the work of a task can start elsewhere, so that its attempt
-// keeps its extension. A workspace that was stopped can, under another task. Stopping it
-// is still the way to end the wait for an explicit LostAfter, which may last a day.
-func (s *State) MayRunAgain(id TaskID) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	t := s.m.tasks.get(id)
-	switch {
-	case t == nil:
-		return false
-	case !t.state.Terminal():
-		return true
-	case t.shape.MinLostAfter == 0:
-		return false
-	}
-	return s.m.workspaceOf(t).State.CopyTask == id
-}
-
 // LeaseTime is the state's time, or 0 while a node that ignores extensions
 // could still become the leader.
 func (s *State) LeaseTime() int64 {

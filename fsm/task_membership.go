@@ -49,9 +49,6 @@ func (c *RegisterNode) validate() error {
 	return c.Node.validate()
 }
 
-// featureLevel of a node that names none is the base level.
-func (n *Node) featureLevel() uint32 { return max(n.FeatureLevel, BaseFeatureLevel) }
-
 // applyExpireWorker declares one incarnation's attempts lost.
 func (m *machine) applyExpireWorker(c *ExpireWorker) Result {
 	n, refusal := m.liveNode([]byte(c.Node))
@@ -113,11 +110,6 @@ func (m *machine) applyRemoveNode(c *RemoveNode) Result {
 	m.changeNode(n.id)
 	m.changes = append(m.changes, Change{Kind: ChangeToken, Node: n.id}) // the revocation set
 	return Result{}
-}
-
-func (m *machine) addRemoved(r removedNode) {
-	m.removedAt[r.ID] = len(m.removed)
-	m.removed = append(m.removed, r)
 }
 
 // applyAdmitNode spends one use of a join token.

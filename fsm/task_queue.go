@@ -137,3 +137,12 @@ func (m *machine) refile(t *task, change func()) {
 		change()
 	}
 }
+
+// runTimerStart returns when a running task's timer began. A leap moves dueAt past the start,
+// and leaves startedAt alone: the worker and the leader must compute the same tolerance from it.
+func (t *task) runTimerStart(level uint32) int64 {
+	if level < LeapLevel {
+		return t.reservedSince()
+	}
+	return max(t.reservedSince(), t.dueAt)
+}

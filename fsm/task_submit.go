@@ -102,3 +102,19 @@ func (c *Cancel) validate() error {
 	}
 	return nil
 }
+
+// Submit queues tasks for an owner as CmdSubmit does: all of them or none.
+func (m *machine) Submit(owner string, tasks ...Submission) Result {
+	var r Result
+	body, err := encMode.Marshal(Submit{tasks})
+	if err == nil {
+		err = validateText("owner", owner, 0, maxNameBytes)
+	}
+	if err == nil {
+		r, err = m.applySubmit(&envelope{principal: []byte(owner), body: body})
+	}
+	if err != nil {
+		return refuse(CodeInvalid, "%v", err)
+	}
+	return r
+}

@@ -78,3 +78,57 @@ func (m *machine) keepCancelledUsage(report *AttemptReport) {
 		StdoutBytes: r.StdoutBytes, StderrBytes: r.StderrBytes, Truncated: r.Truncated, Egress: r.Egress,
 	}
 }
+
+// Change applies the update to a spec.
+func (c *UpdateJob) Change(spec *Spec) {
+	if c.RunTimeout != 0 {
+		spec.Shape.RunTimeout = c.RunTimeout
+	}
+	if c.Priority != nil {
+		spec.Shape.Priority = *c.Priority
+	}
+	if c.Held != nil {
+		spec.Shape.Held = *c.Held
+	}
+	c.Limits.Change(spec)
+}
+
+// updateTask gives an unfinished task a new spec and shape. A running attempt is
+// assigned again, which tells its worker the new timeout.
+func (m *machine) updateTask(t *task, c *UpdateJob) {
+	var spec Spec
+	if t == nil || Unmarshal(t.spec, &spec) != nil {
+		return
+	}
+	change := *c
+	if t.state == Running {
+		change.Limits = TaskLimits{} // its node and its namespace count what it has
+	}
+	change.Change(&spec)
+	encodedShape, _ := Marshal(spec.Shape) // both were decoded from CBOR
+	encodedSpec, _ := Marshal(spec)
+	if string(encodedShape) == t.shape.key {
+		return
+	}
+	_ = m.replaceTaskSpec(t, encodedShape, encodedSpec) // the step's own spec, with the same change, was valid
+}
+
+func (m *machine) replaceTaskSpec(t *task, encodedShape, encodedSpec []byte) error {
+	updated, err := m.acquireShape(encodedShape)
+	if err != nil {
+		return err
+	}
+	m.touch(t)
+	m.releaseShape(t.shape)
+	m.tasks.specs -= uint64(len(t.spec))
+	m.tasks.specs += uint64(len(encodedSpec))
+	m.refile(t, func() { t.shape, t.spec = updated, encodedSpec })
+	m.setTimer(t)
+	switch {
+	case t.ready:
+		m.change(ChangeQueued, t, "")
+	case t.state == Running:
+		m.change(ChangeAssigned, t, t.node.id)
+	}
+	return nil
+}

@@ -195,26 +195,6 @@ func (m *machine) nodeForVolumes(t *task) (required *node, ready bool) {
 	return required, ready
 }
 
-// placeWithVolumes corrects the choice of a node, which is nil if the task must wait.
-// If the task then fits, it holds the volumes that it writes.
-func (m *machine) placeWithVolumes(t *task, chosen *node, fits bool) (*node, bool) {
-	volumeWaiters.Delete(m, t.id.String())
-	required, ready := m.nodeForVolumes(t)
-	if !ready || chosen == nil {
-		return nil, false
-	}
-	if required != nil {
-		if required != chosen && m.workspaceOf(t).UnsavedOnDisk() {
-			return nil, false // the leader saves the workspace's own files first
-		}
-		chosen, fits = required, true
-	}
-	if fits {
-		m.claimVolumes(&t.shape.Shape, holderFor(t.id, t.spec)) // the attempt reports a missing one
-	}
-	return chosen, fits
-}
-
 // VolumeWait returns the volume that a queued task waits for, and what is the matter with it, or nothing.
 func (s *State) VolumeWait(id TaskID) (volume, why string) {
 	s.mu.RLock()

@@ -1,10 +1,6 @@
 package fsm
 
-import (
-	"slices"
-
-	"holdfast/fsm/internal/wire"
-)
+import "slices"
 
 // This file records which versions of its volumes a task has read and published.
 
@@ -80,80 +76,4 @@ func (m *machine) failedOnlyToPublish(t *task) bool {
 type MixedVolume struct {
 	Name       string
 	Kept, Next uint64
-}
-
-// MixedVolumes leaves out the volumes that the job itself publishes.
-func (r *Rerun) MixedVolumes() (mixed []MixedVolume) {
-	j := r.job
-	for step, progress := range j.Steps {
-		if len(progress.Volumes) == 0 || r.Kept(step) == 0 {
-			continue
-		}
-		for _, kept := range progress.Volumes {
-			next, read := r.nextVersion(kept.Name)
-			listed := slices.ContainsFunc(mixed, func(v MixedVolume) bool { return v.Name == kept.Name })
-			if read && next != kept.Read && !listed && !j.Plan.publishes(kept.Name) {
-				mixed = append(mixed, MixedVolume{kept.Name, kept.Read, next})
-			}
-		}
-	}
-	return mixed
-}
-
-// nextVersion returns what the first step that runs again with a volume would read of it.
-func (r *Rerun) nextVersion(volume string) (version uint64, read bool) {
-	j := r.job
-	for step, plan := range j.Plan.Steps {
-		mounts := slices.ContainsFunc(plan.Template().Shape.Volumes, func(mount VolumeMount) bool { return mount.Name == volume })
-		if !mounts || !r.Reopens(step) {
-			continue
-		}
-		if use, pinned := findUse(r.view, j.Plan.Namespace, pinUsers(0, StepRef{j.ID, step}), volume); pinned {
-			return use.Read, true
-		}
-		v, _ := FindVolume(r.view, j.Plan.Namespace, volume)
-		return v.Version, true
-	}
-	return 0, false
-}
-
-func readVolumeUses(w *wire.Reader) (list []VolumeUse) {
-	for n := w.Array(MaxVolumeMounts); n > 0 && w.Err() == nil; n-- {
-		var use VolumeUse
-		for f := w.Fields(); f.Next(w); {
-			switch f.Key {
-			case 1:
-				use.Name = string(w.Text(maxVolumeNameBytes))
-			case 2:
-				use.Read = w.Uint(1<<64 - 1)
-			case 3:
-				use.Published = w.Uint(1<<64 - 1)
-			case 4:
-				use.Continued = w.Bool()
-			default:
-				f.Unknown(w, "the use of a volume")
-			}
-		}
-		list = append(list, use)
-	}
-	if len(list) == 0 {
-		w.Fail("an empty array must be omitted")
-	}
-	return list
-}
-
-func writeVolumeUses(f *wire.MapWriter, key uint64, list []VolumeUse) {
-	if len(list) == 0 {
-		return
-	}
-	f.Key(key)
-	f.Buf = wire.AppendHead(f.Buf, wire.MajorArray, uint64(len(list)))
-	for _, use := range list {
-		item := wire.NewMapWriter(f.Buf)
-		item.Text(1, use.Name)
-		item.Uint(2, use.Read)
-		item.Uint(3, use.Published)
-		item.Bool(4, use.Continued)
-		f.Buf = item.Done()
-	}
 }

@@ -1,6 +1,9 @@
 package fsm
 
-import "slices"
+import (
+	"errors"
+	"slices"
+)
 
 // This file has the rules of working copies, for workspaces and volumes alike. A copy is dirty
 // from its opening until a complete save has followed the end of its sandbox. Leaving a dirty
@@ -117,3 +120,26 @@ func (c Copies) anyOn(node NodeID) bool {
 func (c Copies) leftElsewhere(than NodeID) []WorkspaceCopy {
 	return slices.DeleteFunc(slices.Clone(c.Left), func(left WorkspaceCopy) bool { return left.Node == than })
 }
+
+func validateSaveError(text string) error {
+	if len(text) > 1024 {
+		return errors.New("the error is too long")
+	}
+	return nil
+}
+
+// Rollback records that a workspace went back to a save that may lack changes.
+type Rollback struct {
+	Copy      string `cbor:"1,keyasint,omitempty"`
+	SavedAt   int64  `cbor:"2,keyasint,omitempty"` // 0 is the initial files
+	Recovered string `cbor:"3,keyasint,omitempty"` // names the WorkspaceSave made of Copy
+	Seen      bool   `cbor:"4,keyasint,omitempty"` // the workspace has been used since
+
+	Cause RollbackCause `cbor:"5,keyasint,omitempty"`
+	// BeyondCopy means that it also stands for changes that Copy never had: those that a
+	// restore reverted, or those of an earlier rollback that nobody has seen.
+	BeyondCopy bool `cbor:"6,keyasint,omitempty"`
+}
+
+// Happened reports whether there is a rollback to announce.
+func (r Rollback) Happened() bool { return r.Copy != "" || r.Cause != RollbackInterrupted }

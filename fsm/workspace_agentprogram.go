@@ -62,12 +62,6 @@ func nameAgent(tx *Tx, image MemoryImage) {
 	}
 }
 
-// deleteBlob removes a blob's row, and those that describe its content.
-func deleteBlob(tx *Tx, b Blob) {
-	Blobs.Delete(tx, b.Key())
-	tx.onBlobDeleted(b)
-}
-
 // forgetAgentPrograms deletes the programs that a deleted blob held.
 func forgetAgentPrograms(tx *Tx, b Blob) {
 	if b.Namespace != ClusterBlobs {

@@ -1,9 +1,6 @@
 package fsm
 
-import (
-	"errors"
-	"slices"
-)
+import "errors"
 
 // This file has the commands that record what happens to a workspace's working copies.
 
@@ -21,13 +18,6 @@ func (a WorkspaceAttempt) find(tx *Tx) (WorkspaceRecord, Result) {
 		return w, refuse(CodeConflict, "attempt %d of workspace %.130q is no longer running", a.Attempt, a.Key)
 	}
 	return w, Result{}
-}
-
-func validateSaveError(text string) error {
-	if len(text) > 1024 {
-		return errors.New("the error is too long")
-	}
-	return nil
 }
 
 // OpenWorkspace makes a copy the current one, before any command can change it.
@@ -136,21 +126,6 @@ func recordSave(tx *Tx, w, next WorkspaceRecord, failed bool) Result {
 	}
 	tx.putWorkspace(next)
 	return Result{}
-}
-
-// expireSave ends the grace period of what only a superseded save used, so that
-// frequent saves do not fill the quota. The collector still keeps what is referenced.
-func expireSave(tx *Tx, digest string, next Blob) {
-	old, _ := Blobs.Get(tx, next.Namespace+"/"+digest)
-	kept := map[string]bool{}
-	for chunk := range next.Chunks() {
-		kept[chunk] = true
-	}
-	for _, digest := range append(slices.Collect(old.Chunks()), digest) {
-		if !kept[digest] {
-			expireBlob(tx, next.Namespace+"/"+digest)
-		}
-	}
 }
 
 // RescueWorkspace records the leader's save of a dirty copy that no sandbox uses.

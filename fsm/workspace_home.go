@@ -115,3 +115,41 @@ func (m *machine) earlierSandboxMayRun(w WorkspaceRecord) bool {
 	n := m.nodes[last.Node]
 	return n != nil && slices.ContainsFunc(n.stopping, func(a stoppingAttempt) bool { return a.Task == w.State.CopyTask })
 }
+
+// MayRunAgain reports whether the work of a task can start elsewhere, so that its attempt
+// keeps its extension. A workspace that was stopped can, under another task. Stopping it
+// is still the way to end the wait for an explicit LostAfter, which may last a day.
+func (s *State) MayRunAgain(id TaskID) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	t := s.m.tasks.get(id)
+	switch {
+	case t == nil:
+		return false
+	case !t.state.Terminal():
+		return true
+	case t.shape.MinLostAfter == 0:
+		return false
+	}
+	return s.m.workspaceOf(t).State.CopyTask == id
+}
+
+// placeWithVolumes corrects the choice of a node, which is nil if the task must wait.
+// If the task then fits, it holds the volumes that it writes.
+func (m *machine) placeWithVolumes(t *task, chosen *node, fits bool) (*node, bool) {
+	volumeWaiters.Delete(m, t.id.String())
+	required, ready := m.nodeForVolumes(t)
+	if !ready || chosen == nil {
+		return nil, false
+	}
+	if required != nil {
+		if required != chosen && m.workspaceOf(t).UnsavedOnDisk() {
+			return nil, false // the leader saves the workspace's own files first
+		}
+		chosen, fits = required, true
+	}
+	if fits {
+		m.claimVolumes(&t.shape.Shape, holderFor(t.id, t.spec)) // the attempt reports a missing one
+	}
+	return chosen, fits
+}

@@ -81,9 +81,6 @@ func (r WorkspaceRecord) openedBy(task TaskID, attempt uint32) bool {
 	return r.State.CopyTask == task && r.State.CopyAttempt == attempt
 }
 
-// Up reports whether the node's process runs and is not shutting down.
-func (n NodeView) Up() bool { return n.Registered && !n.Lost && n.CPUMillis > 0 }
-
 // Workspace returns the record of the workspace with a key.
 func (s *State) Workspace(key string) (WorkspaceRecord, bool) {
 	s.mu.RLock()

@@ -69,22 +69,6 @@ type WorkspaceCopy struct {
 	Error string `cbor:"5,keyasint,omitempty"` // why its recovery last failed
 }
 
-// Rollback records that a workspace went back to a save that may lack changes.
-type Rollback struct {
-	Copy      string `cbor:"1,keyasint,omitempty"`
-	SavedAt   int64  `cbor:"2,keyasint,omitempty"` // 0 is the initial files
-	Recovered string `cbor:"3,keyasint,omitempty"` // names the WorkspaceSave made of Copy
-	Seen      bool   `cbor:"4,keyasint,omitempty"` // the workspace has been used since
-
-	Cause RollbackCause `cbor:"5,keyasint,omitempty"`
-	// BeyondCopy means that it also stands for changes that Copy never had: those that a
-	// restore reverted, or those of an earlier rollback that nobody has seen.
-	BeyondCopy bool `cbor:"6,keyasint,omitempty"`
-}
-
-// Happened reports whether there is a rollback to announce.
-func (r Rollback) Happened() bool { return r.Copy != "" || r.Cause != RollbackInterrupted }
-
 // RollbackCause says why a workspace went back to a save. Below WorkspaceRescueLevel
 // it is always RollbackInterrupted.
 type RollbackCause uint8

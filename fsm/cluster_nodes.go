@@ -1,0 +1,50 @@
+package fsm
+
+func (m *machine) nodeView(n *node) NodeView {
+	return NodeView{
+		Node: n.desc, Admitted: true, Registered: n.registered, Draining: n.draining, Cordoned: m.cordoned(n), Lost: n.lost,
+		UsedCPUMillis: n.used.CPUMillis, UsedMemoryBytes: n.used.MemoryBytes, Running: n.running.n, Superseded: len(n.stopping),
+		Ephemeral: m.ephemeral(n.id), Devices: n.devices,
+	}
+}
+
+func (m *machine) removedView(r *removedNode) NodeView {
+	return NodeView{Node: Node{ID: r.ID, Name: r.Name}, Removed: true, RemovedAt: r.RemovedAt, Ephemeral: m.ephemeral(r.ID)}
+}
+
+// Nodes returns all nodes by ID, and then the removed ones in the order of
+// their removal.
+func (s *State) Nodes() []NodeView {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	views := make([]NodeView, 0, len(s.m.nodeOrder)+len(s.m.removed))
+	for _, n := range s.m.nodeOrder {
+		views = append(views, s.m.nodeView(n))
+	}
+	for i := range s.m.removed {
+		views = append(views, s.m.removedView(&s.m.removed[i]))
+	}
+	return views
+}
+
+// Node returns one node, removed ones too.
+func (s *State) Node(id NodeID) (NodeView, bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if n := s.m.nodes[id]; n != nil {
+		return s.m.nodeView(n), true
+	}
+	if i, ok := s.m.removedAt[id]; ok {
+		return s.m.removedView(&s.m.removed[i]), true
+	}
+	return NodeView{}, false
+}
+
+// Revoked reports whether the node was removed: nothing may be accepted from
+// it any more.
+func (s *State) Revoked(id NodeID) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	_, ok := s.m.removedAt[id]
+	return ok
+}

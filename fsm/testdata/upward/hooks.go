@@ -1,0 +1,3 @@
+package upward
+
+func onEvent() { advance() }
