@@ -53,8 +53,8 @@
 //
 // Everything is core deterministic CBOR with integer keys (RFC 8949, section
 // 4.2.1). The envelope of a command is Command; the bodies stand beside the
-// command types. Batches are described at EncodeBatch, snapshots in frames.go
-// and record.go. The hot formats (envelope, Submit, Assign, Report, task
+// command types. Batches are described at EncodeBatch, snapshots in store_frames.go
+// and snapshot_record.go. The hot formats (envelope, Submit, Assign, Report, task
 // records) are read by a strict reader (internal/wire) that refuses any other
 // encoding of the same values; for the others the general library is set to
 // refuse duplicate keys, tags and indefinite lengths.
@@ -84,7 +84,7 @@
 // A queued task is not ready in three cases:
 //
 //   - it is in the backoff after a failure;
-//   - it is postponed, because something that it needs is not there (postponed.go);
+//   - it is postponed, because something that it needs is not there (task_postponed.go);
 //   - an earlier attempt is stopping.
 //
 // An attempt is superseded when it ceases to count: by a cancel, a postponement or the
@@ -93,7 +93,7 @@
 // reports it, restarts, is lost or is removed. A task is held only by its job (Shape.Held):
 // it stays ready, and the scheduler passes over it.
 //
-// Work that is still wanted is recalled instead of superseded (recall.go). Its attempt counts
+// Work that is still wanted is recalled instead of superseded (task_recall.go). Its attempt counts
 // until the worker reports it, and the task is ready again at once if that had not begun.
 //
 // The state does not decide why a task waits. Package node/internal/work/waiting derives that.

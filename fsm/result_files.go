@@ -189,3 +189,51 @@ func (s *State) FinishedWithLogs(cursor uint64, since int64) (ids []TaskID, next
 	slices.Reverse(ids)
 	return ids, s.m.finishSeq
 }
+
+// PutOutputs records a chunk, and that it is all of an attempt's outputs, in one commit.
+type PutOutputs struct {
+	Put     PutBlob `cbor:"1,keyasint"`
+	Task    TaskID  `cbor:"2,keyasint"`
+	Attempt uint32  `cbor:"3,keyasint"`
+}
+
+func (c *PutOutputs) validate() error { return c.Put.validate() }
+
+func (c *PutOutputs) featureLevel() uint32 {
+	return levelIf(c.Put.featureLevel() == PackLevel, PackLevel)
+}
+
+// CmdPutOutputs applies a PutOutputs.
+var CmdPutOutputs = DefineCommand(28, "put_outputs", PutOutputsLevel, func(tx *Tx, c *PutOutputs) Result {
+	if r := putBlob(tx, &c.Put); r.Code != OK {
+		return r
+	}
+	files := TaskFiles{Namespace: c.Put.Blob.Namespace, Task: c.Task, Attempt: c.Attempt, Outputs: c.Put.Blob.Digest}
+	return setTaskFiles(tx, &SetTaskFiles{Put: []TaskFiles{files}})
+})
+
+// A task's outputs are those of its last attempt. That attempt may store none, as when it is
+// cancelled while it fetches its checkpoint. A task with Spec.Resume then keeps the checkpoint
+// as its outputs, because that holds the work of all earlier attempts.
+
+// endedWithCheckpoint reports whether a task has ended without success, and its row of
+// StoredFiles is the checkpoint of an attempt before the last.
+func (m *machine) endedWithCheckpoint(t *task, f TaskFiles) bool {
+	if m.cluster.Level < lastCheckpointLevel || !t.state.Terminal() || t.state == Succeeded {
+		return false
+	}
+	isCheckpoint := f.Outputs != "" && f.Objects == nil && specField(t.spec, specKeyResume) != nil
+	return isCheckpoint && f.Attempt < t.attempt
+}
+
+// keepLastCheckpoint makes such a checkpoint the task's outputs. It does nothing while
+// a cancelled attempt may still store a newer one.
+func (m *machine) keepLastCheckpoint(t *task) {
+	if t.attempt <= 1 || m.stopping(t) {
+		return
+	}
+	f, _ := StoredFiles.Get(m, TaskFiles{Namespace: NamespaceName(t.shape.Namespace), Task: t.id}.Key())
+	if m.endedWithCheckpoint(t, f) {
+		StoredFiles.Put(m, TaskFiles{Namespace: f.Namespace, Task: t.id, Attempt: t.attempt, StoredAt: m.now, Outputs: f.Outputs})
+	}
+}

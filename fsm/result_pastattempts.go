@@ -3,6 +3,7 @@ package fsm
 import (
 	"iter"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -183,4 +184,49 @@ func (s *State) WorkerOf(id TaskID, attempt uint32) NodeID {
 		}
 	}
 	return ""
+}
+
+// countRestore marks the unfinished tasks that a node has had. A restore queues
+// them without a failure or a loss, although their command may have run.
+func countRestore(tx *Tx) {
+	if tx.cluster.Level < PastAttemptsLevel {
+		return
+	}
+	tx.tasks.ascend(0, len(tx.tasks.pages), func(t *task) bool {
+		if t.attempt > 0 && !t.state.Terminal() {
+			h, _ := attemptHistories.Get(tx, t.id.String())
+			h.Task = t.id
+			h.Restores++
+			attemptHistories.Put(tx, h)
+		}
+		return true
+	})
+}
+
+// Restarts returns how often a failure, a loss, a preemption or a restore has queued
+// an unfinished task again. Unlike the attempt's number, it ignores postponements.
+func Restarts(r Reader, v *TaskView) int64 {
+	h, _ := attemptHistories.Get(r, v.ID.String())
+	return int64(v.Failures) + int64(v.Lost) + v.Preemptions.Count + int64(h.Restores)
+}
+
+const memoryKillWarning = "an earlier attempt ran out of memory, and this one may have used its files: check them if the command goes on after a process is killed"
+
+// warnOfEarlierMemoryKill is for a task that is about to succeed. The kernel kills single processes,
+// so a script that resumes may have saved the partial output of one as finished work.
+func (m *machine) warnOfEarlierMemoryKill(t *task) {
+	if !t.mayHavePast() {
+		return
+	}
+	h, _ := attemptHistories.Get(m, t.id.String())
+	killed := slices.ContainsFunc(h.Attempts, func(a PastAttempt) bool { return a.Result.Reason == EndOutOfMemory })
+	if !killed || !h.Resumes { // neither is recorded below PastAttemptsLevel
+		return
+	}
+	message := memoryKillWarning
+	if t.result.Message != "" {
+		message += "; " + t.result.Message
+	}
+	message = message[:min(len(message), MaxMessageBytes)]
+	t.result.Message = strings.ToValidUTF8(message, "")
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The units of a node follow the rule of failingnodes.go. Each array has its own list, and so do
+// The units of a node follow the rule of sched_failingnodes.go. Each array has its own list, and so do
 // an owner's other tasks in a namespace. Nobody's failures close a unit to anybody else.
 
 // maxFailingUnits bounds a list. The unit with the fewest failures makes way.

@@ -6,7 +6,7 @@ import (
 )
 
 // A preemptible attempt has its capacity on loan. To take that back, the leader recalls the attempt
-// (claims.go), or its worker stops it for a workspace. Either way the worker reports EndPreempted.
+// (sched_claims.go), or its worker stops it for a workspace. Either way the worker reports EndPreempted.
 
 const (
 	// MaxPreemptibleGrace bounds the Spec.KillGrace of a preemptible task.

@@ -1,6 +1,9 @@
 package fsm
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // TaskState is where a task is in its life. Queued and Running can change;
 // the other four are terminal and never change again.
@@ -313,3 +316,84 @@ type AttemptResult struct {
 
 // Success reports whether the attempt ended as its owner wanted.
 func (r *AttemptResult) Success() bool { return r.Reason == EndExit && r.ExitCode == 0 }
+
+// Items says where the blob store has the values and inputs of an array's tasks.
+type Items struct {
+	Records string   `cbor:"1,keyasint"`           // a blob with a record for each element
+	Content []string `cbor:"2,keyasint,omitempty"` // blobs that list the chunks of all their inputs
+	// NeedSharing is set if some element's inputs fit only on a node that can share them.
+	NeedSharing bool `cbor:"3,keyasint,omitempty"`
+
+	Access []RemoteAccess `cbor:"39,keyasint,omitempty"` // of all their inputs that name URLs
+}
+
+// TaskSave is a workspace's save from which each attempt of a task gets its files.
+type TaskSave struct {
+	// Blob is never shown, because whoever knows it can download the files. It is empty for a
+	// template without files.
+	Blob string `cbor:"1,keyasint,omitempty"`
+	// Template is set if the whole namespace may have the files.
+	Template string `cbor:"2,keyasint,omitempty"`
+	// Native says that the save has no owners, although the task is on gVisor.
+	Native bool `cbor:"3,keyasint,omitempty"`
+	// Asked is the request's files_from. Admission replaces it by the other fields.
+	Asked string `cbor:"4,keyasint,omitempty"`
+}
+
+// Remote is the content of an input that names a URL, as it was at submission. An array's
+// items store it as JSON.
+type Remote struct {
+	URL    string `cbor:"1,keyasint" json:"u"`
+	SHA256 string `cbor:"2,keyasint,omitempty" json:"h,omitempty"` // as the submitter gave it
+	// Version is a quoted ETag, an HTTP date or, for a prefix, the digest of its listing.
+	Version string `cbor:"3,keyasint,omitempty" json:"v,omitempty"`
+	Size    int64  `cbor:"4,keyasint,omitempty" json:"s,omitempty"` // from level 9, -1 if its server does not tell
+	Ranges  bool   `cbor:"5,keyasint,omitempty" json:"r,omitempty"` // its server sends parts of it
+	// Access is what reading it takes, including redirects. It is empty until the URL has been looked up.
+	Access []RemoteAccess `cbor:"6,keyasint,omitempty" json:"a,omitempty"`
+}
+
+// RemoteAccess is what the policy must permit the submitter of a Remote.
+type RemoteAccess struct {
+	Host   string `cbor:"1,keyasint" json:"h"`                     // HOST:PORT
+	Secret string `cbor:"2,keyasint,omitempty" json:"s,omitempty"` // with the key of a bucket or, from level 9, a host's token
+}
+
+// Reached is a set of limits that an attempt has run into. A command can succeed regardless,
+// with an incomplete result.
+type Reached uint8
+
+// The limits. The numbers are stored.
+const (
+	ReachedMemory     Reached = 1 << iota // a process was killed at the limit, or /dev/shm was full
+	ReachedSpace                          // the working directory or /tmp was full
+	ReachedScratch                        // the scratch directory was full
+	ReachedPIDs                           // a process or thread was refused
+	ReachedNodeMemory                     // a process was killed because the machine ran out of memory
+	ReachedNodeOutput                     // the node cut the log below its limit, as on a full disk
+)
+
+// MaxExitCode is the highest status with which a command can exit.
+const MaxExitCode = 255
+
+// The codes that stand for these ends in Shape.RetryExitCodes, as in a shell.
+const (
+	timeoutExitCode     = 124
+	outOfMemoryExitCode = 137
+)
+
+// retries reports whether a failure is of a kind that may be retried.
+func (s *Shape) retries(r *AttemptResult) bool {
+	if len(s.RetryExitCodes) == 0 {
+		return true
+	}
+	switch r.Reason {
+	case EndExit:
+		return slices.Contains(s.RetryExitCodes, r.ExitCode)
+	case EndTimeout:
+		return slices.Contains(s.RetryExitCodes, timeoutExitCode)
+	case EndOutOfMemory:
+		return slices.Contains(s.RetryExitCodes, outOfMemoryExitCode)
+	}
+	return false
+}

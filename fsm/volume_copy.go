@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// This file has the commands that apply the rules of workingcopy.go to volumes.
+// This file has the commands that apply the rules of volume_workingcopy.go to volumes.
 
 // VolumeWriter names an attempt that has volumes.
 type VolumeWriter struct {

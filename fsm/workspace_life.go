@@ -1,7 +1,7 @@
 package fsm
 
 // This file has the transitions of a durable workspace. Each takes a record and
-// returns the next one; the commands in workspacecopy.go check and store it.
+// returns the next one; the commands in workspace_copy.go check and store it.
 
 // opened makes a copy the current one. Leaving a dirty copy is a rollback.
 func (r WorkspaceRecord) opened(c *OpenWorkspace) (next WorkspaceRecord, rolledBack bool) {

@@ -11,7 +11,7 @@ import (
 )
 
 // This file has the decisions that servers make outside the state machine. Each is
-// a pure function of records; fsm/workingcopy.go has the replicated transitions.
+// a pure function of records; fsm/volume_workingcopy.go has the replicated transitions.
 
 // AbandonedCopy is a working copy that was left behind with unsaved changes.
 type AbandonedCopy struct {

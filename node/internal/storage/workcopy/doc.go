@@ -2,7 +2,7 @@
 //
 // Such files exist in two forms. A working copy is a disk on one node, its home. A save is a
 // blob. The copy is dirty from the moment that an attempt opens it until a complete save has
-// followed the end of its sandbox. fsm/workingcopy.go has the replicated rules.
+// followed the end of its sandbox. fsm/volume_workingcopy.go has the replicated rules.
 //
 // While a sandbox uses a copy, a Saver stores it whenever its Schedule is due. A rescue is the
 // leader's save of a dirty copy that no sandbox uses. A dirty copy that had to be left behind is

@@ -29,8 +29,8 @@
 //   - While the state has a workspace as recoverable, no request changes it.
 //   - A workspace that a node suspends with processes runs again, unless its user stops it.
 //
-// Every decision is a pure function. The replicated ones are in fsm/workspacelife.go and
-// workspacehome.go, and those about a start in launch.go and restore.go.
+// Every decision is a pure function. The replicated ones are in fsm/workspace_life.go and
+// workspace_home.go, and those about a start in launch.go and restore.go.
 // Three packages have the rest:
 //
 //	lifecycle   the states of an attempt on its node, which its doc.go draws
