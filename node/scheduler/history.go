@@ -42,7 +42,8 @@ type cacheEntry struct {
 type history struct {
 	state  details
 	usage  *Usage
-	images Images // may be nil
+	images Images                   // may be nil
+	barred func(*fsm.TaskView) bool // likewise
 	// turns counts the tasks that waiting namespaces have started, per weight. It
 	// decides between equal shares, as when only one task fits at a time.
 	turns   map[string]float64

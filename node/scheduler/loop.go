@@ -64,6 +64,9 @@ type Config struct {
 type Loop struct {
 	// Postpone, if set before Run, picks the tasks of a plan that cannot start yet.
 	Postpone func([]fsm.Assignment) fsm.PostponeTasks
+	// Barred, if set before Run, reports whether a worker would only postpone a task because of its
+	// owner. Such a task neither preempts nor reserves.
+	Barred func(*fsm.TaskView) bool
 	// Images, if set before Run, keeps workspaces from waiting for a pull.
 	Images Images
 	// Usage takes the measurements of workspaces.
@@ -140,6 +143,7 @@ func (l *Loop) Run(ctx context.Context) {
 	var last time.Time // when the last round began
 	past := newHistory(l.cfg.State, &l.Usage)
 	past.images = l.Images
+	past.barred = l.Barred
 	for ctx.Err() == nil {
 		l.joining.begin()
 		select {

@@ -219,6 +219,10 @@ func (p *planner) place(class *pending, chosen choice) fsm.Assignment {
 func (p *planner) assign(class *pending, chosen choice) {
 	forSpace, forQuota := p.needsClaim(class, chosen.at)
 	if forSpace || forQuota {
+		if barred := p.barredTasks(class); barred > 0 {
+			p.setAside(class, barred)
+			return
+		}
 		found := p.preemptFor(class, chosen.at)
 		if !found {
 			p.validFor = min(p.validFor, reserveRecheck)

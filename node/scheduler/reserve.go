@@ -151,8 +151,9 @@ func (p *planner) mayReserve(w *waiter) bool {
 	}
 	if !w.known {
 		w.since, w.known = p.past.state.ReadySince(w.task)
+		w.done = p.isBarred(w.task)
 	}
-	return w.known && p.now-w.since >= int64(fsm.ReserveAfter)
+	return w.known && !w.done && p.now-w.since >= int64(fsm.ReserveAfter)
 }
 
 // cutoff is the time before which an attempt must have started to be expected to go on.
