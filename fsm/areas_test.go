@@ -6,7 +6,9 @@ import (
 	"go/token"
 	"go/types"
 	"os"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -126,5 +128,38 @@ func TestAreaCheckFindsUpwardUses(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("found %q, want %q", got, want)
+	}
+}
+
+func TestLevelsAreNotComparedWithNumbers(t *testing.T) {
+	suite.Mark(t, suite.NoRace)
+	src := loadSource(t, ".")
+	for expr := range src.info.Types {
+		op, ok := expr.(*ast.BinaryExpr)
+		if !ok {
+			continue
+		}
+		number, ok := op.Y.(*ast.BasicLit)
+		if ok && number.Value != "0" && strings.HasSuffix(strings.ToLower(types.ExprString(op.X)), "level") {
+			t.Errorf("%s has %s: name the level in levels.go", src.placeOf(expr), types.ExprString(expr))
+		}
+	}
+}
+
+// Some levels gate only other packages, so no log would show a change.
+func TestLevelsStandUnderTheirHeadings(t *testing.T) {
+	text, err := os.ReadFile("levels.go")
+	sections := strings.Split(string(text), "\n// Level ")[1:]
+	if len(sections) != FeatureLevel-BaseFeatureLevel {
+		t.Fatalf("levels.go has %d headings, want one for each level from 2 to %d (%v)", len(sections), FeatureLevel, err)
+	}
+	constant := regexp.MustCompile(`\w+Level += (\d+)`)
+	for i, section := range sections {
+		level := strconv.Itoa(BaseFeatureLevel + 1 + i)
+		for _, match := range constant.FindAllStringSubmatch(section, -1) {
+			if match[1] != level {
+				t.Errorf("%s stands under level %s", match[0], level)
+			}
+		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 	"github.com/klauspost/compress/zstd"
+
+	"holdfast/chaos/suite"
 )
 
 // recordedLog is what one test applied. Limits.FeatureLevel is the level at which it was recorded.
@@ -152,4 +154,39 @@ func (l recordedLog) describe(got, want []uint32) string {
 		}
 	}
 	return b.String()
+}
+
+// succeeded returns the types of the commands that take effect in a log.
+func (l recordedLog) succeeded(t tester) (kinds []CommandType) {
+	s := New(l.Limits)
+	for i, entry := range l.Entries {
+		applied, err := s.Apply(uint64(i+1), entry)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, cmds, _ := splitBatch(entry, nil) // Apply has accepted it
+		for j, encoded := range cmds {
+			if e, _ := decodeEnvelope(encoded); applied.Results[j].Code == OK {
+				kinds = append(kinds, e.kind)
+			}
+		}
+	}
+	return kinds
+}
+
+func TestEveryCommandIsInARecordedLog(t *testing.T) {
+	suite.Mark(t, suite.NoRace)
+	recorded := map[CommandType]bool{}
+	for _, set := range readLogSets(t) {
+		for _, log := range set.logs {
+			for _, kind := range log.succeeded(t) {
+				recorded[kind] = true
+			}
+		}
+	}
+	for kind := range CommandType(firstTestNumber) {
+		if _, defined := commandInfo(kind); defined && !recorded[kind] {
+			t.Errorf("%s takes effect in no recorded log: end a test of it with r.record(NAME), and run that with -update", kind)
+		}
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"hash"
 	"hash/fnv"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -17,7 +18,9 @@ import (
 
 // A node that replays its log after an upgrade must come to the same state as before. The
 // recorded logs hold every release to that. They began as the logs of this repository's tests,
-// and were varied at random to reach the rules in which several features meet.
+// and were varied at random to reach the rules in which several features meet. That is the
+// main set. In testdata/logs, "gates" has logs that were chosen because they show a shifted level gate
+// or a dropped step of a restore, and the other files have the commands that the main set lacks.
 //
 // Each released level has golden files with digests of what the logs lead to: decisions*.golden
 // for their entries, and restores*.golden for restores and an upgrade after the last entry. The open
@@ -233,6 +236,7 @@ func (set logSet) check(t *testing.T, level uint32, full bool) {
 }
 
 func checkLogSets(t *testing.T, full bool) {
+	defer debug.SetGCPercent(debug.SetGCPercent(800)) // the heap is small, and every snapshot allocates buffers
 	for _, set := range readLogSets(t) {
 		first := set.logs[0].Limits.FeatureLevel
 		if first <= backfilledLevel {

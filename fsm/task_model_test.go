@@ -59,6 +59,9 @@ func (w *walk) Submit(t *rapid.T) {
 
 func (w *walk) Advance(t *rapid.T) {
 	w.now += int64(rapid.IntRange(1, 12).Draw(t, "seconds")) * second
+	if rapid.IntRange(0, 9).Draw(t, "leap") == 9 {
+		w.now += int64(RunTimerSlack)
+	}
 	w.m.now = w.now
 	w.ok(CmdTick, nil)
 	w.m.tick()

@@ -49,3 +49,14 @@ func TestReplacingASaveIsOneStep(t *testing.T) {
 		}
 	}
 }
+
+func TestRenewedBuildSaveIsTheNewest(t *testing.T) {
+	r := newRigAt(t, FeatureLevel)
+	save := WorkspaceSave{Namespace: DefaultNamespace, Name: BuildCachePrefix + "a", Owner: "ann", Blob: r.putChunk(DefaultNamespace, "a", 1)}
+	r.ok(CmdPutWorkspaceSave, save)
+	r.now += second
+	r.ok(CmdRenewBuildSave, RenewBuildSave{save.Namespace, save.Name})
+	if got := WorkspaceSaves.List(r.s, "")[0].CreatedAt; got != r.now {
+		t.Errorf("it is from %d, want %d", got, r.now)
+	}
+}

@@ -26,3 +26,15 @@ func TestUpgradeFreesTheCPUOfARunningWorkspace(t *testing.T) {
 	}
 	replay(t, r, 3)
 }
+
+func TestOnlyTheCurrentAttemptSavesAWorkspaceThatIsNotDurable(t *testing.T) {
+	r := newRigAt(t, FeatureLevel)
+	id := r.ok(CmdCreateWorkspace, CreateWorkspace{Name: "dev", Owner: "alice", Task: Submission{Spec: spec(t, "dev")}}).First
+	r.assign(id, 1, "w")
+	current, stale := r.putChunk(DefaultNamespace, "a", 1), r.putChunk(DefaultNamespace, "b", 1)
+	r.ok(CmdSaveWorkspace, SaveWorkspace{DefaultNamespace, "dev", id, 1, current})
+	refusal := r.do(CmdSaveWorkspace, SaveWorkspace{DefaultNamespace, "dev", id, 2, stale})
+	if w, _ := Workspaces.Get(r.s, devKey); w.Blob != current || refusal.Code != CodeConflict {
+		t.Errorf("%+v after %+v", w, refusal)
+	}
+}
