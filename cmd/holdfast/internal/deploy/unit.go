@@ -14,7 +14,8 @@ var releasedUnits = []string{
 	"b1821fccefcdaf66e714b0175fa4da63f304839690f3d00e7ee279daa3bd1111", // 0.5.0
 	"2065318bc9214a3f279bf32e54a63c59b337e933ecb7c346ddfdeca1432e5848", // 0.5.0, of a separate worker
 	"9d90f01a7a61de24f426f59bd8532d245f39425d78a919ad05f29c0fdab2c549", // 0.6.0
-	"10a206381a9dc6d01c971a27d4ef3b39906d0ca5b2e4e58d3f8b7df739396b61", // 0.6.0, of a separate worker
+	"10a206381a9dc6d01c971a27d4ef3b39906d0ca5b2e4e58d3f8b7df739396b61", // 0.6.0, of a separate worker, as in docs/deploy
+	"6d4b41df39ae6c73faf812b87e6f1cdb59079721338280a3e7e3da4f3c3078d2", // the same, as deploy installed it
 	"bc4d5c0b8ee483265e429a7127ab1c12c09854c01ca0f2446643decebfa8e235", // 0.7.0 to 0.11.0
 	"8975f12fa24e602706d44731ba006b9f1cbb3e20e2c29d551c557f908ceacf9c", // 0.7.0 to 0.11.0, of a separate worker
 }
