@@ -10,6 +10,7 @@ import (
 )
 
 func TestRunHelpGroupsItsFlags(t *testing.T) {
+	t.Setenv("COLUMNS", "500") // a line for each flag
 	run, _, err := commands.Root(&cli.App{Env: func(string) (string, bool) { return "", false }}).Find([]string{"run"})
 	if err != nil {
 		t.Fatal(err)

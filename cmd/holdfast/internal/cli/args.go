@@ -35,13 +35,34 @@ func Group(c *cobra.Command, args []string) error {
 		return c.Help()
 	}
 	msg := fmt.Sprintf("unknown command %q for %q", args[0], c.CommandPath())
-	if c.SuggestionsMinimumDistance <= 0 {
-		c.SuggestionsMinimumDistance = 2
-	}
-	if near := c.SuggestionsFor(args[0]); len(near) > 0 {
+	if near := suggestions(c, args[0]); len(near) > 0 {
 		msg += "; did you mean " + strings.Join(near, " or ") + "?"
 	}
 	return Usagef("%s\nSee: %s --help", msg, c.CommandPath())
+}
+
+// CommonGroup is the group of the commands that help lists first.
+const CommonGroup = "common"
+
+// suggestions returns what an unknown command may mean: subcommands of that name one level
+// down, and commands with a similar name. Those of common commands hide the other subcommands.
+func suggestions(c *cobra.Command, given string) []string {
+	var common, others []string
+	for _, parent := range c.Commands() {
+		hasIt := slices.ContainsFunc(parent.Commands(), func(sub *cobra.Command) bool { return sub.Name() == given && !sub.Hidden })
+		switch {
+		case !hasIt || parent.Hidden:
+		case parent.GroupID == CommonGroup:
+			common = append(common, "'"+parent.Name()+" "+given+"'")
+		default:
+			others = append(others, "'"+parent.Name()+" "+given+"'")
+		}
+	}
+	if len(common) > 0 {
+		others = nil
+	}
+	c.SuggestionsMinimumDistance = min(2, len(given)-1) // two edits turn two letters into any others
+	return slices.Concat(common, others, slices.Compact(c.SuggestionsFor(given)))
 }
 
 // ExactArgs is cobra.ExactArgs with the words of the command's usage line.

@@ -1,12 +1,18 @@
 package runner
 
 import (
+	"fmt"
+	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"golang.org/x/term"
+
+	"holdfast/cmd/holdfast/internal/cli"
 )
 
 // flagGroups order the help of the commands that take a spec's flags.
@@ -19,18 +25,34 @@ var flagGroups = []struct{ title, flags string }{
 	{"Scheduling and retries", "priority preemptible constraint ability placement queue-timeout retry retry-backoff retry-on retry-memory resume on-lost lost-after"},
 }
 
-// groupFlags makes help list a command's flags by flagGroups, if it takes a spec.
-func groupFlags(root *cobra.Command) {
+// formatFlags makes help wrap a command's flags, and list them by flagGroups if it takes a spec.
+func formatFlags(root *cobra.Command, width int) {
 	defineGroupedFlags()
-	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(), ".LocalFlags.FlagUsages", "groupedFlags .LocalFlags", 1))
+	root.SetUsageTemplate(strings.NewReplacer(
+		".LocalFlags.FlagUsages", fmt.Sprint("groupedFlags .LocalFlags ", width),
+		".InheritedFlags.FlagUsages", fmt.Sprint(".InheritedFlags.FlagUsagesWrapped ", width),
+	).Replace(root.UsageTemplate()))
+}
+
+// helpWidth is COLUMNS, or the terminal's width, or else that of the commands' descriptions.
+func helpWidth(a *cli.App) int {
+	const usual, narrowest = 80, 40                // pflag does not wrap to less
+	width, _ := strconv.Atoi(os.Getenv("COLUMNS")) // 0 unless it is a number
+	if width <= 0 && a.OutTTY {
+		width, _, _ = term.GetSize(int(os.Stdout.Fd()))
+	}
+	if width <= 0 {
+		return usual
+	}
+	return max(width, narrowest)
 }
 
 // cobra keeps template functions in a global map without a lock.
 var defineGroupedFlags = sync.OnceFunc(func() { cobra.AddTemplateFunc("groupedFlags", groupedFlags) })
 
-func groupedFlags(all *pflag.FlagSet) string {
+func groupedFlags(all *pflag.FlagSet, width int) string {
 	if all.Lookup("allow-host") == nil {
-		return all.FlagUsages()
+		return all.FlagUsagesWrapped(width)
 	}
 	var text string
 	var grouped []string
@@ -44,7 +66,7 @@ func groupedFlags(all *pflag.FlagSet) string {
 			}
 		}
 		if set.HasAvailableFlags() {
-			text += "\n" + group.title + ":\n" + set.FlagUsages()
+			text += "\n" + group.title + ":\n" + set.FlagUsagesWrapped(width)
 		}
 	}
 	rest := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -53,5 +75,5 @@ func groupedFlags(all *pflag.FlagSet) string {
 			rest.AddFlag(f)
 		}
 	})
-	return rest.FlagUsages() + text
+	return rest.FlagUsagesWrapped(width) + text
 }

@@ -15,6 +15,11 @@ import (
 // commonCommands are listed first in the help, instead of in their own groups.
 var commonCommands = []string{"cluster", "deploy", "dev", "get", "job", "list", "logs", "run", "ui", "workspace"}
 
+// namesElsewhere has what other tools call a command. It is suggested for those names.
+var namesElsewhere = map[string][]string{
+	"list": {"ps", "ls", "tasks", "status"}, "get": {"show", "describe", "inspect"}, "cancel": {"kill", "stop"},
+}
+
 // Root builds the command tree. If args begin with a command's name, it stops at
 // that command: building the rest would take longer than most requests.
 func (commands Commands) Root(a *cli.App, args ...string) *cobra.Command {
@@ -26,7 +31,7 @@ binary, any node serves requests, and accepted tasks survive a node failure.
 
 Try it on this machine:
 
-  holdfast dev                      start a one-node cluster, in one terminal
+  sudo holdfast dev --login         start a one-node cluster, in one terminal
   holdfast run -- echo hello        run a task on it, in another
   holdfast workspace create dev     start a sandbox that keeps its files`,
 		SilenceErrors: true,
@@ -36,8 +41,9 @@ Try it on this machine:
 			return cmp.Or(cli.NoEmptyFlags(c, args), cli.NoURLsAsPaths(c, args))
 		},
 		Args: cobra.ArbitraryArgs,
-		RunE: cli.Group,
+		RunE: runRoot,
 	}
+	root.Flags().Bool("version", false, "print the version")
 	root.SetHelpTemplate(root.HelpTemplate() + "{{if not .HasParent}}\n" + cli.ConnectionHelp + "\n" + cli.ExitHelp + "\n{{end}}")
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		return cli.Usagef("%w%s\nSee: %s --help", cli.PlainFlag(err), nearFlag(c, err.Error()), c.CommandPath())
@@ -56,7 +62,7 @@ Try it on this machine:
 	f.BoolVar(&a.NoColor, "no-color", false, "no colours (NO_COLOR)")
 	_ = root.RegisterFlagCompletionFunc("profile", a.CompleteProfiles)
 	root.AddGroup(
-		&cobra.Group{ID: "common", Title: "Common commands:"},
+		&cobra.Group{ID: cli.CommonGroup, Title: "Common commands:"},
 		&cobra.Group{ID: Work, Title: "Submit and follow work:"},
 		&cobra.Group{ID: Node, Title: "Run a node:"},
 		&cobra.Group{ID: Operate, Title: "Operate a cluster:"},
@@ -66,8 +72,9 @@ Try it on this machine:
 		c := r.Build(a)
 		c.GroupID = r.Group
 		if slices.Contains(commonCommands, c.Name()) {
-			c.GroupID = "common"
+			c.GroupID = cli.CommonGroup
 		}
+		c.SuggestFor = append(c.SuggestFor, namesElsewhere[c.Name()]...)
 		root.AddCommand(c)
 		if len(args) > 0 && args[0] == c.Name() {
 			break
@@ -76,9 +83,22 @@ Try it on this machine:
 	root.SetHelpCommandGroupID(Self)
 	root.SetCompletionCommandGroupID(Self)
 	cli.AcceptUnits(root)
-	groupFlags(root)
+	formatFlags(root, helpWidth(a))
 	pointToManual(root)
 	return root
+}
+
+// runRoot makes --version the same as the command of that name.
+func runRoot(root *cobra.Command, args []string) error {
+	wanted, _ := root.Flags().GetBool("version") // Root defines it
+	if wanted && len(args) == 0 {
+		for _, c := range root.Commands() {
+			if c.Name() == "version" {
+				return c.RunE(c, nil)
+			}
+		}
+	}
+	return cli.Group(root, args)
 }
 
 // nearFlag suggests the flags that begin as an unknown one does, or else those
