@@ -45,6 +45,10 @@ func newShell(t *testing.T, bin string) *shell {
 	if err := os.Symlink(bin, filepath.Join(dir, "bin", "holdfast")); err != nil {
 		t.Fatal(err)
 	}
+	// The shell is root's already, and the real sudo would leave the page's home.
+	if err := os.WriteFile(filepath.Join(dir, "bin", "sudo"), []byte("#!/bin/sh\nexec \"$@\"\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
 	// Pages run from the source directory and may use the files beside them.
 	if err := os.CopyFS(filepath.Join(dir, "docs"), os.DirFS(filepath.Join(root, "docs"))); err != nil {
 		t.Fatal(err)

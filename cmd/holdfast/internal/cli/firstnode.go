@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 )
 
 // DockerAdvice is for people who cannot run a node on their own machine, or prefer not to.
@@ -10,7 +11,11 @@ const DockerAdvice = "To run a node in Docker instead, see start/container.md in
 
 // Sudo returns a shell command that runs this program as root, although sudo resets the PATH.
 func Sudo(arguments string) string {
-	return fmt.Sprintf(`sudo "$(command -v %q)" %s`, os.Args[0], arguments)
+	program := os.Args[0]
+	if binary, err := os.Executable(); err == nil && filepath.Base(binary) != filepath.Base(program) {
+		program = binary // a link such as sbatch takes other arguments
+	}
+	return fmt.Sprintf(`sudo "$(command -v %q)" %s`, program, arguments)
 }
 
 // firstNodeAdvice says how a user without a cluster gets one.
@@ -20,8 +25,8 @@ func firstNodeAdvice(goos string, uid int) string {
 	case goos != "linux":
 		return "A node needs Linux. " + DockerAdvice + "\nOr " + existing
 	case uid != 0:
-		return "'holdfast dev' starts a node, but it and the commands that use it need root. In two terminals, run:\n  " +
-			Sudo("dev") + "\n  " + Sudo("run -- echo hello") + "\n" + DockerAdvice + "\nOr " + existing
+		return "'holdfast dev' starts a node, which needs root. Run this in another terminal, and then try again:\n  " +
+			Sudo("dev --login") + "\n" + DockerAdvice + "\nOr " + existing
 	}
 	return "Start one with 'holdfast dev', or " + existing
 }

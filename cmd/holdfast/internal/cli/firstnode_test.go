@@ -1,9 +1,23 @@
 package cli
 
 import (
+	"os"
 	"strings"
 	"testing"
 )
+
+func TestAdviceNamesTheBinaryBehindALink(t *testing.T) {
+	binary, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := os.Args[0]
+	t.Cleanup(func() { os.Args[0] = name })
+	os.Args[0] = "/home/ada/bin/sbatch"
+	if got := firstNodeAdvice("linux", 1000); strings.Contains(got, "sbatch") || !strings.Contains(got, binary) {
+		t.Error(got)
+	}
+}
 
 func TestFirstNodeAdvice(t *testing.T) {
 	for _, c := range []struct {
@@ -12,7 +26,7 @@ func TestFirstNodeAdvice(t *testing.T) {
 		want, avoid string
 	}{
 		{"linux", 0, "Start one with 'holdfast dev'", "sudo"},
-		{"linux", 1000, Sudo("dev"), "Start one with"},
+		{"linux", 1000, Sudo("dev --login"), "Start one with"},
 		{"darwin", 0, "Docker", "holdfast dev"},
 		{"windows", -1, "Docker", "sudo"},
 	} {

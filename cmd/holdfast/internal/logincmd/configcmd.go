@@ -22,7 +22,7 @@ $XDG_CONFIG_HOME), and check a node's configuration file.
 ` + cli.ConnectionHelp,
 		Args: cobra.ArbitraryArgs, RunE: cli.Group,
 	}
-	c.AddCommand(configListCmd(a), configUseCmd(a), configSetCmd(a), configRemoveCmd(a), configShowCmd(a), nodecmd.ConfigValidateCmd(a))
+	c.AddCommand(configListCmd(a), configUseCmd(a), configSetCmd(a), configRemoveCmd(a), configShowCmd(a), nodecmd.ConfigValidateCmd(a), nodecmd.DevProfileCmd(a))
 	return c
 }
 

@@ -43,9 +43,10 @@ func CheckDemoHost(ctx context.Context, a *cli.App) error {
 }
 
 // runDev runs a dev node, and fails instead of calling ready if it cannot run tasks.
-func runDev(ctx context.Context, a *cli.App, cfg node.Config, ready func(node.Ready)) error {
+// An error from ready stops the node too.
+func runDev(ctx context.Context, a *cli.App, cfg node.Config, ready func(node.Ready) error) error {
 	wantsTasks := cfg.CPUMillis >= 0 && cfg.MemoryBytes >= 0
-	if err := requireRoot("dev\nThe commands that use this node then need sudo too.\n" + cli.DockerAdvice); err != nil && wantsTasks {
+	if err := requireRoot("dev --login\n" + cli.DockerAdvice); err != nil && wantsTasks {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
@@ -54,10 +55,12 @@ func runDev(ctx context.Context, a *cli.App, cfg node.Config, ready func(node.Re
 	err := node.Dev(ctx, cfg, cli.DevSocket(a.Env)[0], func(r node.Ready) {
 		if r.CannotIsolate != nil && wantsTasks {
 			cannot = cannotRunTasks(r.CannotIsolate)
-			stop()
-			return
+		} else {
+			cannot = ready(r)
 		}
-		ready(r)
+		if cannot != nil {
+			stop()
+		}
 	})
 	if cannot != nil {
 		return cannot

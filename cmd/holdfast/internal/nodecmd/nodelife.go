@@ -130,7 +130,7 @@ data directory cannot be reused; to come back, join as a new node.`,
 }
 
 func DevCmd(a *cli.App) *cobra.Command {
-	var temporary bool
+	var temporary, login bool
 	var account string
 	c := nodeCmd(a, &cobra.Command{
 		Use: "dev", Short: "Run a single-node development cluster",
@@ -143,10 +143,14 @@ run tasks.
 A task with --host-account runs as the user who ran sudo. To let it mount that
 user's whole home, keep --data outside it.
 
-Unless configured otherwise, commands find it through its socket:
+With --login, that user needs no sudo for other commands. They become a submitter
+with their host account, and get a profile for this cluster. Their other profiles
+and sessions stay as they are.
+
+Unless configured otherwise, root's commands find it through its socket:
 
   holdfast run -- echo hello`,
-		Example: "  holdfast dev\n  holdfast dev --temporary",
+		Example: "  sudo holdfast dev --login\n  holdfast dev --temporary",
 	}, func(c *cobra.Command, cfg node.Config) error {
 		cfg, clean, err := devConfig(a, c, cfg, temporary)
 		if err != nil {
@@ -159,14 +163,34 @@ Unless configured otherwise, commands find it through its socket:
 		if err := cfg.Sandbox.ValidateAccounts(); err != nil {
 			return cli.Usagef("%w", err)
 		}
+		var user *devUser
+		if login {
+			if user, err = sudoUser(c.Context(), a, cfg); err != nil {
+				return err
+			}
+		}
+		if user != nil && temporary {
+			defer user.forget(context.WithoutCancel(c.Context()))
+		}
 		defer drainOnSignals(a, c)()
-		return stopped(c.Context(), runDev(c.Context(), a, cfg, func(r node.Ready) {
+		return stopped(c.Context(), runDev(c.Context(), a, cfg, func(r node.Ready) error {
 			rememberDevAddress(cfg.Data, r.Addr)
+			command := "holdfast"
+			if user != nil {
+				profile, err := user.signIn(c.Context(), cfg.Data, r)
+				if err != nil {
+					return fmt.Errorf("--login: %w", err)
+				}
+				if !profile.Current {
+					command += " --profile " + profile.Name
+				}
+			}
 			if a.JSON {
 				_ = a.EmitLine(readyReport(r)) // a closed stdout must not stop a node
-				return
+				return nil
 			}
-			a.Say("holdfast is ready at %s; its data is in %s. In another terminal:\n\n  holdfast run -- echo hello\n  holdfast ui    # opens the dashboard\n\nCtrl-C stops it.", r.Addr, cfg.Data)
+			a.Say("holdfast is ready at %s; its data is in %s. In another terminal:\n\n  %s run -- echo hello\n  %[3]s ui    # opens the dashboard\n\nCtrl-C stops it.", r.Addr, cfg.Data, command)
+			return nil
 		}))
 	})
 	c.PreRun = func(c *cobra.Command, _ []string) {
@@ -185,6 +209,7 @@ Unless configured otherwise, commands find it through its socket:
 		c.Flags().Lookup(flag).DefValue = value
 	}
 	c.Flags().BoolVar(&temporary, "temporary", false, "keep the data in a temporary directory and remove it at the end")
+	c.Flags().BoolVar(&login, "login", false, "sign in the user who ran sudo, as a submitter with their host account")
 	c.Flags().StringVar(&account, "host-account", "", "the account of tasks with --host-account: "+cli.HostAccountSyntax+" (default the user who ran sudo)")
 	return c
 }
