@@ -13,6 +13,7 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/work/taskspec"
+	"holdfast/node/internal/work/waiting"
 )
 
 type listInput struct {
@@ -27,7 +28,12 @@ type listInput struct {
 	Order  string   `query:"order" enum:"oldest,newest" default:"oldest" doc:"By time of submission"`
 	Spec   bool     `query:"spec" doc:"Include each task's spec; large ones make the pages shorter"`
 	All    bool     `query:"all_namespaces" doc:"List the tasks of every namespace; needs a cluster-wide role"`
+
+	Waiting bool `query:"waiting" doc:"Include the reason why each queued task waits; a page then has at most 100 tasks"`
 }
+
+// maxExplained bounds a page with reasons for waiting, each of which may look at every node.
+const maxExplained = 100
 
 // pageSpecBytes bounds the specs of one page, as stored: a byte of them can take six
 // of JSON.
@@ -63,6 +69,9 @@ func (s *Routes) listTasks(ctx context.Context, c *core.Call, in *listInput) (*c
 	if err != nil {
 		return nil, err
 	}
+	if in.Waiting {
+		in.Limit = min(in.Limit, maxExplained)
+	}
 	filter.Limit = in.Limit + 1 // one more tells whether there is another page
 	items := s.itemsFor(c)
 	views, err := items.search(ctx, filter)
@@ -96,6 +105,10 @@ func (s *Routes) listTasks(ctx context.Context, c *core.Call, in *listInput) (*c
 		taskspec.ExplainCancelled(s.state, v, t)
 		t.Devices = taskspec.HeldUnits(s.state, v)
 		t.Stopping = v.State == fsm.Cancelled && s.state.Stopping(v.ID)
+		if in.Waiting && s.isNode {
+			t.WaitingFor = waiting.ReasonInList(s.host, v)
+			t.Waiting = t.WaitingFor.String()
+		}
 		out.Body.Tasks = append(out.Body.Tasks, *t)
 		out.Index = max(out.Index, v.Index) // the state may have gone on since the barrier
 	}

@@ -41,6 +41,15 @@ func Reason(h *feature.Host, task *fsm.TaskView, status attempt.Status) *client.
 	return nil
 }
 
+// ReasonInList is Reason for many tasks at once, so it asks no other node. It explains
+// only a queued task, and leaves out its place in the queue.
+func ReasonInList(h *feature.Host, task *fsm.TaskView) *client.WaitReason {
+	if task.State != fsm.Queued {
+		return nil
+	}
+	return whyQueued(h, task)
+}
+
 func reason(code, subject, format string, args ...any) *client.WaitReason {
 	return &client.WaitReason{Code: code, Subject: subject, Text: fmt.Sprintf(format, args...)}
 }

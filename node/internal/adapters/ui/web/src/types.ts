@@ -129,6 +129,7 @@ export interface Task {
   started_at?: string;
   finished_at?: string;
   retry_at?: string;
+  waiting_for?: { code: string };
   waiting?: string;
   stopping?: boolean;
   job?: string;

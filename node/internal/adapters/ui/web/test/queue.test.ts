@@ -44,6 +44,17 @@ test("outputs whose names differ in a Latin-1 byte stay apart", async () => {
   assertNoErrors();
 });
 
+test("lists say why a task waits", async () => {
+  const { id } = await admin("POST", "tasks", { ...shell("impossible", "true"), constraints: [{ key: "moon", op: "exists" }] });
+  for (const list of ["tasks", "queue"]) {
+    await visit(page, list);
+    await see(page, /impossible.*no node fits.*moon/, "tr");
+    await inspect(page, `${list}-reason`);
+  }
+  await admin("POST", `tasks/${id}/cancel`);
+  assertNoErrors();
+});
+
 test("the queue of a full cluster, for an operator and a tenant", async () => {
   const submit = (namespace: string, cpus: number, tasks: number, preemptible = false) => {
     const resources = { cpu_millis: 1000 * cpus, memory_bytes: (preemptible ? 160 : 512) << 20 };

@@ -133,7 +133,7 @@ const tones = {
     "unsealed",
     "invited",
   ],
-  bad: ["failed", "fail", "expired", "lost", "critical", "locked", "unreachable", "damaged"],
+  bad: ["failed", "fail", "expired", "lost", "critical", "locked", "unreachable", "damaged", "no node fits"],
 };
 
 export type Tone = keyof typeof tones;

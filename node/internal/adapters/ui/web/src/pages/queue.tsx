@@ -1,11 +1,13 @@
+import { useCan } from "../access";
 import { Card, Elapsed, Loaded, Meter, Page, Stat } from "../components/basics";
 import { Table } from "../components/table";
 import { bytes, count, deviceColumns, deviceKinds, deviceList, number } from "../format";
 import { useLive } from "../live";
 import { Name } from "../names";
 import { href } from "../router";
-import type { Devices } from "../types";
+import type { Devices, Task } from "../types";
 import { cores } from "./cluster";
+import { stateAndReason, taskLink } from "./tasks";
 
 interface Amount {
   cpu_millis: number;
@@ -203,6 +205,39 @@ function Nodes({ nodes, names }: { nodes: QueueNode[]; names: string[] }) {
   );
 }
 
+function OldestWaiting() {
+  const list = useLive<{ tasks: Task[]; cursor?: string }>(
+    useCan()("list-tasks") && "/v1/tasks?state=queued&waiting=true&spec=true&limit=10",
+  );
+  if (!list.error && !list.data?.tasks.length) return null;
+  return (
+    <Card title="Why tasks wait" note="The oldest queued tasks of the selected namespace.">
+      <Loaded from={list}>
+        {(d) => (
+          <>
+            <Table
+              rows={d.tasks}
+              id={(t) => t.id}
+              empty="No task waits"
+              columns={{
+                Task: taskLink,
+                State: stateAndReason,
+                Owner: (t) => <Name of={t.owner} />,
+                Age: (t) => <Elapsed from={t.submitted_at} />,
+              }}
+            />
+            {d.cursor && (
+              <p>
+                <a href={href("tasks", { state: "queued" })}>All queued tasks</a>
+              </p>
+            )}
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
 export function Queue() {
   return (
     <Page title="Queue" note="Who runs and who waits">
@@ -228,6 +263,7 @@ export function Queue() {
               </Stat>
             </div>
             <Shares queue={q} />
+            <OldestWaiting />
             {q.nodes && <Nodes nodes={q.nodes} names={colouredNames(q)} />}
           </>
         )}

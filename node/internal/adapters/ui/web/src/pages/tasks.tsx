@@ -66,6 +66,26 @@ function partOf({ job, workspace }: Task) {
   return job && <a href={href(`jobs/${job}`)}>{job}</a>;
 }
 
+export const taskLink = (t: Task) => (
+  <a class="clip" href={href(`tasks/${t.id}`)}>
+    <span class="id">{t.id}</span> {t.name ?? commandLine(t.spec?.command).slice(0, 200)}
+    {(t.array_key ?? t.array_index) !== undefined && `[${t.array_key ?? t.array_index}]`}
+  </a>
+);
+
+export const stateAndReason = (t: Task) => (
+  <>
+    <Badge of={shownState(t)} />
+    {t.waiting_for?.code === "no_node" && (
+      <>
+        {" "}
+        <Badge of="no node fits" />
+      </>
+    )}
+    {t.waiting && <small>{t.waiting}</small>}
+  </>
+);
+
 export function Tasks() {
   // Specs label the unnamed tasks, but can make a page too large to watch.
   const [spec, setSpec] = useState("true");
@@ -76,6 +96,7 @@ export function Tasks() {
       order: "newest",
       limit: 50,
       spec,
+      waiting: "true",
       cursor: param("cursor"),
     }),
   );
@@ -103,13 +124,8 @@ export function Tasks() {
                 empty={isFiltered(filters) ? "No task matches" : "No tasks yet"}
                 hint={<Hint />}
                 columns={{
-                  Task: (t) => (
-                    <a class="clip" href={href(`tasks/${t.id}`)}>
-                      <span class="id">{t.id}</span> {t.name ?? commandLine(t.spec?.command).slice(0, 200)}
-                      {(t.array_key ?? t.array_index) !== undefined && `[${t.array_key ?? t.array_index}]`}
-                    </a>
-                  ),
-                  State: (t) => <Badge of={shownState(t)} />,
+                  Task: taskLink,
+                  State: stateAndReason,
                   Result: outcome,
                   "Part of": partOf,
                   Owner: (t) => <Name of={t.owner} />,
