@@ -97,8 +97,8 @@ flakes: deps build ## Repeat the tests beside a busy core, for FLAKES_SECONDS at
 		"$(call flaky_candidates,$(CLUSTER_PACKAGES))" -run . $(FLAKES_FLAGS) $(TESTFLAGS)
 
 .PHONY: docs
-docs: ## Write the route, settings and spec references from the code
-	$(GO) test ./node/featuretest -count=1 -run '^TestReferences$$' -update
+docs: ## Write the generated pages of docs/reference from the code
+	$(GO) test ./node/featuretest ./cmd/holdfast/internal/nodecmd -count=1 -run '^TestReferences$$' -update
 
 .PHONY: manual
 manual: build ## Build the manual as a site with search, in bin/manual

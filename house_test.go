@@ -191,7 +191,7 @@ func cliImportProblem(from, to string) string {
 }
 
 // testHelpers may be imported by any test.
-var testHelpers = []string{"chaos/suite", "client/poll", "node/nodetest", cliPackages + "runner"}
+var testHelpers = []string{"chaos/docs", "chaos/suite", "client/poll", "node/nodetest", cliPackages + "runner"}
 
 // importProblem says why a file of folder from may not import folder to, or
 // nothing. Both are relative to the module.

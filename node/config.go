@@ -26,150 +26,98 @@ const DefaultPort = 7700
 
 // Config is what one node is told. The zero value of a field takes the
 // default that Defaults documents.
+//
+// make docs builds the reference from the tags doc and default. The latter only describes
+// a default that Defaults lacks, or has in a form that is hard to read.
 type Config struct {
-	// Data is the node's folder: identity, keys, log, snapshots and outputs.
-	Data string `yaml:"data"`
-	// Name is for people; the host name by default.
-	Name string `yaml:"name"`
-	// Listen is the host:port for node traffic (UDP) and clients (TCP).
-	Listen string `yaml:"listen"`
-	// Advertise is the host:port at which others reach this node; Listen's by
-	// default, if that names one address.
-	Advertise string `yaml:"advertise"`
-	// Peers are addresses of other nodes to look for when every address that
-	// the node remembers has changed. With a join secret, they are those of all servers.
-	Peers []string `yaml:"peers"`
+	Data      string   `yaml:"data" doc:"Data directory; an absolute path"`
+	Name      string   `yaml:"name" default:"the host name" doc:"Display name; at most 128 bytes"`
+	Listen    string   `yaml:"listen" doc:"host:port, both UDP and TCP"`
+	Advertise string   `yaml:"advertise" default:"listen" doc:"host:port at which others reach this node; required when listen is a wildcard address"`
+	Peers     []string `yaml:"peers" doc:"Addresses to try when all known peer addresses have changed; with a join secret, those of all servers"`
 	// Join holds the secrets with which nodes form and join a cluster by themselves.
 	Join JoinConfig `yaml:"join"`
 	// Lasting, if set, takes this configuration's place in the config.yaml of a new node.
-	Lasting *Config `yaml:"-" json:"-"`
-	// Labels are matched by tasks' constraints.
-	Labels map[string]string `yaml:"labels"`
-	// CPUMillis and MemoryBytes are what tasks may use together; what the
-	// process may use itself by default. -1 takes no tasks.
-	CPUMillis   int64 `yaml:"cpu_millis"`
-	MemoryBytes int64 `yaml:"memory_bytes"`
-	// ReservedMemoryBytes is left to other programs on the host, such as a server beside a worker.
-	ReservedMemoryBytes int64 `yaml:"reserved_memory_bytes"`
-	// OutputBytes bounds the folder of task outputs.
-	OutputBytes int64 `yaml:"output_bytes"`
-	// CacheMinFree is the percentage of the data directory's file system that caches leave free.
-	CacheMinFree int `yaml:"cache_min_free"`
+	Lasting             *Config           `yaml:"-" json:"-"`
+	Labels              map[string]string `yaml:"labels" doc:"Matched by tasks' constraints"`
+	CPUMillis           int64             `yaml:"cpu_millis" default:"1000 per CPU, or the cgroup limit" doc:"Total CPU for tasks; at most 64,000 per CPU; -1 accepts no tasks; see docs/operate/hosts.md#cgroups"`
+	MemoryBytes         int64             `yaml:"memory_bytes" default:"7/8 of memory or of the cgroup limit" doc:"Total memory for tasks; -1 accepts no tasks"`
+	ReservedMemoryBytes int64             `yaml:"reserved_memory_bytes" doc:"Memory for other programs, such as a server beside a worker; the node treats the host as that much smaller, by at most half"`
+	OutputBytes         int64             `yaml:"output_bytes" default:"10 GiB" doc:"Disk space for task output"`
+	CacheMinFree        int               `yaml:"cache_min_free" doc:"Percentage of the data directory's file system that caches leave free, where that is more than the reserve; at most 90; see docs/reference/limits.md#disk"`
 	// Log is how the node speaks.
-	Log LogConfig `yaml:"log"`
-	// Drain is how long a stopping node lets running tasks finish.
-	Drain Duration `yaml:"drain"`
-	// StopLimit is how much longer it waits for tasks that are within their own grace, or are storing their files.
-	StopLimit Duration `yaml:"stop_limit"`
-	// Notice is how long an ephemeral worker has to shut down; 30 seconds by default.
-	Notice Duration `yaml:"notice"`
-	// NoticeDrain is how much of the notice running tasks get to finish; by default a sixth, or Drain if that is less.
-	NoticeDrain Duration `yaml:"notice_drain"`
-	// IdleExit is how long an ephemeral worker may be idle before it leaves; for ever by default.
-	IdleExit Duration `yaml:"idle_exit"`
-	// Lease is how long a silent worker keeps its attempts.
-	Lease Duration `yaml:"lease"`
-	// StallLimit is how long one write of the log may take before a
-	// leader resigns and the status reports a stall.
-	StallLimit Duration `yaml:"stall_limit"`
-	// Voters is how many nodes vote at most; odd.
-	Voters int `yaml:"voters"`
-	// Stable is how long a new node must be healthy before it may vote.
-	Stable Duration `yaml:"stable"`
-	// ReplaceAfter is how long a voter may be silent before another server gets its vote.
-	ReplaceAfter Duration `yaml:"replace_after"`
+	Log          LogConfig `yaml:"log"`
+	Drain        Duration  `yaml:"drain" doc:"How long a stopping node lets tasks finish; 0s to 24h"`
+	StopLimit    Duration  `yaml:"stop_limit" default:"2h" doc:"How much longer it waits for tasks that are within their --grace or are storing their files; 0s to 24h"`
+	Notice       Duration  `yaml:"notice" doc:"How long an ephemeral worker has to shut down, in place of stop_limit; 5s to 24h; see docs/operate/cloud.md#the-notice"`
+	NoticeDrain  Duration  `yaml:"notice_drain" default:"a sixth of notice, or drain if that is less" doc:"How much of the notice its tasks get to finish; at most three quarters"`
+	IdleExit     Duration  `yaml:"idle_exit" default:"never" doc:"How long an ephemeral worker may be idle before it leaves and exits; at least 1s"`
+	Lease        Duration  `yaml:"lease" doc:"How long a worker may be silent, or store nothing, before it counts as lost; its attempts go on for their tolerance, and are then frozen; at least 500ms and less than 15s; must match on all nodes; see docs/operate/recovery.md#tolerances"`
+	StallLimit   Duration  `yaml:"stall_limit" doc:"Longest log write before a leader resigns and the status reports a stall; minimum 100ms; see docs/operate/recovery.md#full-or-slow-disk"`
+	Voters       int       `yaml:"voters" doc:"Maximum number of voters; odd, 1 to 9; the leader's value applies"`
+	Stable       Duration  `yaml:"stable" doc:"How long a node must be healthy to become a voter; 10ms to 1h; the leader's value applies"`
+	ReplaceAfter Duration  `yaml:"replace_after" doc:"How long a voter may be silent before a healthy replica gets its vote; at least 3s; the leader's value applies"`
 	// SweepEvery, for tests, is the pause between two searches of the disk or the bucket for what was deleted.
 	SweepEvery time.Duration `yaml:"-" json:"-"`
 	// RosterEvery, for tests, is the mean pause between a worker-only node's requests for the list of servers.
 	RosterEvery time.Duration `yaml:"-" json:"-"`
 	// ClockAhead, for tests, makes the node's clock wrong.
-	ClockAhead time.Duration `yaml:"-" json:"-"`
-	// QueueBound bounds queued and running tasks; set at init.
-	QueueBound uint64 `yaml:"queue_bound"`
-	// FinishedKept lowers the number of finished tasks in memory; set at init.
-	FinishedKept uint64 `yaml:"finished_kept"`
+	ClockAhead   time.Duration `yaml:"-" json:"-"`
+	QueueBound   uint64        `yaml:"queue_bound" default:"1,000,000" doc:"Maximum queued and running tasks; read only by init"`
+	FinishedKept uint64        `yaml:"finished_kept" default:"100,000" doc:"Finished tasks kept in memory before they are archived, at most 100,000; read only by init; see docs/operate/storage.md#retention"`
 	// Raft are the timers; leave them alone unless measured.
-	Raft RaftConfig `yaml:"raft"`
-	// Cgroup names the parent of the sandboxes' cgroups; the node's ID by
-	// default, because several nodes may share a host.
-	Cgroup string `yaml:"cgroup"`
+	Raft   RaftConfig `yaml:"raft"`
+	Cgroup string     `yaml:"cgroup" default:"derived from the node ID" doc:"Name of the sandboxes' parent cgroup; lower-case letters, digits and -"`
 	// Sandbox is how this node runs attempts.
-	Sandbox SandboxConfig `yaml:"sandbox"`
-	// CredentialHelpers names Docker's credential helper for each registry that has one. Only servers run them.
-	CredentialHelpers map[string]string `yaml:"credential_helpers"`
+	Sandbox           SandboxConfig     `yaml:"sandbox"`
+	CredentialHelpers map[string]string `yaml:"credential_helpers" doc:"Docker's credential helper for each registry that has one; must match on all servers; see docs/run/images.md#credential-helpers"`
 	// TLS sets the certificates that clients see.
-	TLS TLSConfig `yaml:"tls"`
-	// UnsealFile holds the secret or the recovery key of a sealed data directory.
-	UnsealFile string `yaml:"unseal_file"`
+	TLS        TLSConfig `yaml:"tls"`
+	UnsealFile string    `yaml:"unseal_file" doc:"File with the passphrase, key or recovery key of a sealed data directory; see docs/operate/keyring.md#sealed-data-directories"`
 	// Passphrase is called if the data directory is sealed by one and no file supplies it.
 	Passphrase func() (string, error) `yaml:"-" json:"-"`
 }
 
 // SandboxConfig is how a node runs attempts.
 type SandboxConfig struct {
-	// AllowMissing names walls that this host may lack. Without it a host that
-	// lacks one runs no task; with it, every result there says so.
-	AllowMissing []string `yaml:"allow_missing"`
-	// WarmMax is how many sandboxes are kept ready at most, when many tasks
-	// start at a time; by default from the cores and the memory. -1 keeps none.
-	WarmMax int `yaml:"warm_max"`
-	// Root is a folder whose system folders tasks see in place of the host's.
-	Root string `yaml:"root"`
-	// Etc are paths below /etc that tasks without an image see, besides the unchanged files of packages.
-	Etc []string `yaml:"etc"`
-	// Paths are what of this host's files tasks may be granted, with what is below
-	// them: /srv/data to be read, /srv/out:rw to be written, too. The cluster's
-	// rules say to whom; what is not here, they cannot give to anybody.
-	Paths []string `yaml:"paths"`
-	// AccountPaths are like Paths, for the tasks that run as their owner's host account.
-	AccountPaths []string `yaml:"account_paths"`
-	// AccountHomes are the trees in which those tasks may mount their account's home.
-	AccountHomes []string `yaml:"account_homes"`
-	// AccountUIDs and AccountGIDs are the IDs that such an account may have, as in 1000-59999.
-	AccountUIDs []string `yaml:"account_uids"`
-	AccountGIDs []string `yaml:"account_gids"`
+	AllowMissing []string `yaml:"allow_missing" doc:"Isolation features that this host may lack: landlock, swap_accounting, time_namespace; see docs/operate/hosts.md#run-without-an-isolation-feature"`
+	WarmMax      int      `yaml:"warm_max" default:"derived from cores and memory" doc:"Maximum warm sandboxes, about 0.5 MiB each; at most 1024; it also bounds gVisor's spares, and -1 disables both; see docs/agents/gvisor.md#faster-creates"`
+	Root         string   `yaml:"root" default:"the host's root" doc:"Directory whose usr, bin, sbin and lib* tasks see; must be searchable by other users"`
+	Etc          []string `yaml:"etc" doc:"Files and directories below /etc that every task without an image may read, such as /etc/R; see docs/run/sandbox.md#configuration-in-etc"`
+	Paths        []string `yaml:"paths" default:"none; all with dev" doc:"Host trees that may be granted: /srv/data is read-only, /srv/out:rw writable, and /mnt/lab:rw:user=NAME:group=NAME used as that account; see docs/run/mounts.md and docs/run/mounts.md#nfs-fuse-and-group-directories"`
+	AccountPaths []string `yaml:"account_paths" doc:"Host trees that tasks may mount as their host account, as in /mnt/lab:rw; see docs/run/host-accounts.md"`
+	AccountHomes []string `yaml:"account_homes" doc:"Likewise, the trees in which they may mount their own home"`
+	AccountUIDs  []string `yaml:"account_uids" doc:"Up to four ranges of user IDs that such an account may have, as in 1000-59999"`
+	AccountGIDs  []string `yaml:"account_gids" doc:"Likewise for its groups"`
 	// LocalAccount is the host account of those who use the node's socket. It is for a cluster of one node.
-	LocalAccount *client.HostAccount `yaml:"-" json:"-"`
-	// Devices are the GPUs and other devices that tasks may be granted: gpu=nvidia.com/gpu for those of a
-	// CDI spec, gpu=/dev/dri/renderD* for device nodes, kvm=/dev/kvm:slots=8 for one that tasks share.
-	Devices []string `yaml:"devices"`
-	// CDIDirs hold the CDI specs; /etc/cdi and /var/run/cdi by default.
-	CDIDirs []string `yaml:"cdi_dirs"`
-	// DeviceReserve is the percentage of the CPUs and memory that is kept for tasks with a device; by
-	// default 50 on a node with GPUs. -1 keeps none.
-	DeviceReserve int `yaml:"device_reserve"`
-	// UIDBase and UIDCount are the host user and group IDs that tasks run under.
-	// The default is 65,536 IDs above 2,000,000,000.
-	UIDBase  int `yaml:"uid_base"`
-	UIDCount int `yaml:"uid_count"`
-	// GVisor is the directory with runsc; by default the one that is installed beside this program.
-	GVisor string `yaml:"gvisor"`
-	// EgressAllow lists the loopback, private and link-local CIDR ranges that tasks may be granted.
-	EgressAllow []string `yaml:"egress_allow"`
-	// EgressProxy is the URL of an upstream HTTP proxy.
-	EgressProxy string `yaml:"egress_proxy"`
-	// EgressProxyResolves sends names to that proxy, which must then refuse private addresses itself.
-	EgressProxyResolves bool `yaml:"egress_proxy_resolves"`
-	// EgressNoProxy lists the destinations that skip that proxy, with the syntax of NO_PROXY.
-	EgressNoProxy []string `yaml:"egress_no_proxy"`
-	// EgressCAFile holds CA certificates that are trusted for destinations, besides the system's.
-	EgressCAFile string `yaml:"egress_ca_file"`
+	LocalAccount        *client.HostAccount `yaml:"-" json:"-"`
+	Devices             []string            `yaml:"devices" doc:"GPUs and other devices that tasks may have; see docs/run/devices.md#offer-devices"`
+	CDIDirs             []string            `yaml:"cdi_dirs" default:"/etc/cdi, /var/run/cdi" doc:"Directories with CDI specs; a later one overrides an earlier one"`
+	DeviceReserve       int                 `yaml:"device_reserve" default:"50 with GPUs, otherwise none" doc:"Percentage of CPUs and memory that is kept for tasks with a device; at most 90, and -1 for none"`
+	UIDBase             int                 `yaml:"uid_base" default:"above 2,000,000,000" doc:"First of the user and group IDs under which attempts run, at least 1000; set both this and uid_count, or neither; see docs/operate/hosts.md#containers"`
+	UIDCount            int                 `yaml:"uid_count" default:"65,536" doc:"Number of IDs, at least 16; each running or warm sandbox uses one"`
+	GVisor              string              `yaml:"gvisor" default:"gvisor beside the binary, or lib/holdfast/gvisor under its prefix or /usr/local" doc:"Directory with gVisor; see docs/agents/gvisor.md#install-it"`
+	EgressAllow         []string            `yaml:"egress_allow" doc:"Loopback, private and link-local CIDR ranges that tasks may be granted"`
+	EgressProxy         string              `yaml:"egress_proxy" doc:"Upstream proxy, http://[USER:PASSWORD@]HOST:PORT or https://..."`
+	EgressProxyResolves bool                `yaml:"egress_proxy_resolves" doc:"Send names instead of checked addresses to the upstream proxy, which must then refuse private destinations itself"`
+	EgressNoProxy       []string            `yaml:"egress_no_proxy" doc:"Domains, addresses and CIDR ranges that skip the upstream proxy, as in NO_PROXY"`
+	EgressCAFile        string              `yaml:"egress_ca_file" doc:"PEM certificates trusted for destinations, besides the system's"`
 }
 
 // LogConfig is how the node speaks.
 type LogConfig struct {
-	Level  string `yaml:"level"`  // trace, debug, info, warn, error
-	Format string `yaml:"format"` // text or json
-	File   string `yaml:"file"`   // standard error by default
-	MaxMiB int    `yaml:"max_mib"`
-	Keep   int    `yaml:"keep"`
+	Level  string `yaml:"level" doc:"trace, debug, info, warn, error"`
+	Format string `yaml:"format" doc:"text or json"`
+	File   string `yaml:"file" default:"standard error" doc:"Log file, rotated by size"`
+	MaxMiB int    `yaml:"max_mib" doc:"MiB per log file"`
+	Keep   int    `yaml:"keep" doc:"Rotated files kept"`
 }
 
 // RaftConfig are the timers of elections.
 type RaftConfig struct {
-	Heartbeat Duration `yaml:"heartbeat"`
-	Election  Duration `yaml:"election"`
-	Lease     Duration `yaml:"leader_lease"`
+	Heartbeat Duration `yaml:"heartbeat" doc:"Heartbeat timeout; the three Raft timers were tuned by measurement and rarely need changing"`
+	Election  Duration `yaml:"election" doc:"Election timeout; at least heartbeat"`
+	Lease     Duration `yaml:"leader_lease" doc:"How long a leader stays leader without quorum; at most heartbeat"`
 }
 
 // Duration is a time.Duration written as in "90s".

@@ -20,15 +20,10 @@ import (
 // JoinConfig lets nodes form and join a cluster with secrets that were made beforehand; see [Form].
 // The files are read at each use, so a secret can be replaced without a restart.
 type JoinConfig struct {
-	// ServerSecretFile makes a new node a server, and lets a server admit others.
-	ServerSecretFile string `yaml:"server_secret_file"`
-	// WorkerSecretFile lets a server admit workers. A new node that has only this becomes one.
-	WorkerSecretFile string `yaml:"worker_secret_file"`
-	// Ephemeral makes that worker leave the cluster when it stops.
-	Ephemeral bool `yaml:"ephemeral"`
-	// Discovery is a host:port whose name resolves to all running servers. A new server looks
-	// for its cluster there too, in case the peers are out of date.
-	Discovery string `yaml:"discovery"`
+	ServerSecretFile string `yaml:"server_secret_file" doc:"File with the secret by which servers form and join a cluster; at least 32 characters; see docs/operate/cluster.md#form-a-cluster-automatically"`
+	WorkerSecretFile string `yaml:"worker_secret_file" doc:"File with a different secret, by which workers join"`
+	Ephemeral        bool   `yaml:"ephemeral" doc:"A worker that joins with that secret is ephemeral; see docs/operate/cloud.md#ephemeral-workers"`
+	Discovery        string `yaml:"discovery" doc:"host:port whose name leads to all running servers; a new server looks for its cluster there too"`
 }
 
 // HasSecret reports whether either file is set.

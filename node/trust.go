@@ -19,12 +19,9 @@ import (
 
 // TLSConfig sets the certificates that clients see.
 type TLSConfig struct {
-	// Names are extra host names and IP addresses for the node's own certificate.
-	Names []string `yaml:"names"`
-	// CertFile and KeyFile are a PEM chain and its key, served to clients that ask
-	// for one of its names. They are reloaded when they change.
-	CertFile string `yaml:"cert_file"`
-	KeyFile  string `yaml:"key_file"`
+	Names    []string `yaml:"names" doc:"Up to 50 extra host names and IP addresses for the node's own certificate, such as a load balancer's"`
+	CertFile string   `yaml:"cert_file" doc:"Absolute path of a PEM certificate chain for the API; see docs/operate/keyring.md#use-your-own-certificate"`
+	KeyFile  string   `yaml:"key_file" doc:"Absolute path of its unencrypted key"`
 }
 
 // maxExtraNames leaves room for the automatic names within the CA's limit of 64.

@@ -20,12 +20,12 @@
 // All blocks of a page share one shell, one home and one folder, and nothing
 // with another page: a reader who starts at its top can paste them one by one.
 //
-// The references of routes, settings and spec fields are generated (make docs).
+// The references of routes, settings, spec fields, job files, node configuration
+// and MCP tools are generated (make docs).
 // Other tables may be split over any pages. The tests find them by their first
 // columns, and accept a metric's name anywhere:
 //
 //	problems       | code | status |
-//	configuration  | key | variable | flag |
 //
 // Goroutines: none here. The tests start one per shell, locked to its thread,
 // because that thread's network namespace is the page's own.

@@ -12,13 +12,10 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"holdfast/chaos/docs"
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/nodecmd"
 	"holdfast/cmd/holdfast/internal/slurmcmd"
-	"holdfast/node"
 )
 
 func page(t *testing.T, name string) string {
@@ -49,19 +46,6 @@ func column(t *testing.T, name, heading string) map[string][]string {
 	out := map[string][]string{}
 	for _, r := range rows {
 		out[r[0]] = r
-	}
-	return out
-}
-
-// documented returns the rows, keyed by their first cell, of the tables on any
-// page that start with the given columns.
-func documented(t *testing.T, columns ...string) map[string][]string {
-	t.Helper()
-	out := map[string][]string{}
-	for _, text := range allPages(t) {
-		for _, row := range docs.Rows(text, columns...) {
-			out[row[0]] = row
-		}
 	}
 	return out
 }
@@ -99,41 +83,6 @@ func sameKeys(t *testing.T, what string, code map[string]bool, onPage map[string
 	for k := range onPage {
 		if !code[k] {
 			t.Errorf("%s: the page has %s, which does not exist", what, k)
-		}
-	}
-}
-
-// TestConfigurationPage compares the reference with the struct, and each
-// variable and flag with what it sets.
-func TestConfigurationPage(t *testing.T) {
-	keys := map[string]bool{}
-	keysOf(reflect.TypeFor[node.Config](), "yaml", "", keys, false)
-	table := documented(t, "key", "variable", "flag")
-	sameKeys(t, "configuration", keys, table)
-	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	new(nodecmd.Flags).Add(flags)
-	samples := map[string]string{
-		"peers": "a:1,b:2", "labels": "k=v", "cpu_millis": "77", "memory_bytes": "77", "reserved_memory_bytes": "77", "output_bytes": "77", "sandbox.warm_max": "77", "voters": "7",
-		"drain": "77s", "stop_limit": "77s", "lease": "77s", "stall_limit": "77s", "stable": "77s", "replace_after": "77s", "sandbox.allow_missing": "landlock",
-		"sandbox.uid_base": "77", "sandbox.uid_count": "77", "sandbox.device_reserve": "77", "notice": "77s", "idle_exit": "77s", "join.ephemeral": "1",
-		"notice_drain": "77s", "cache_min_free": "77",
-	}
-	for key, row := range table {
-		variable, flag := strings.Trim(row[1], "`"), strings.TrimPrefix(strings.Trim(row[2], "`"), "--")
-		if flag != "" && flags.Lookup(flag) == nil {
-			t.Errorf("%s: no flag --%s", key, flag)
-		}
-		if variable == "" {
-			continue
-		}
-		value := "text"
-		if s, ok := samples[key]; ok {
-			value = s
-		}
-		c := node.Config{}
-		err := c.FromEnv(func(k string) (string, bool) { return value, k == variable })
-		if err != nil || reflect.DeepEqual(c, node.Config{}) {
-			t.Errorf("%s: %s sets nothing: %v", key, variable, err)
 		}
 	}
 }

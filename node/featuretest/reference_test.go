@@ -6,14 +6,14 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
-	gocmp "github.com/google/go-cmp/cmp"
-
+	"holdfast/chaos/docs"
 	"holdfast/chaos/suite"
+	"holdfast/client/jobfile"
 	"holdfast/node/nodetest"
 )
 
@@ -41,16 +41,8 @@ type referenceAPI struct {
 		Parameters           []struct{ Name, In, Description string }
 	}
 	Components struct{ Schemas map[string]referenceSchema }
-}
 
-func referenceRow(cells ...string) string {
-	escape := strings.NewReplacer("|", `\|`, "\n", " ", "<", "&lt;", "*", `\*`)
-	for i, cell := range cells {
-		if !strings.HasPrefix(cell, "`") {
-			cells[i] = escape.Replace(cell)
-		}
-	}
-	return "| " + strings.Join(cells, " | ") + " |\n"
+	descriptionsOptional bool
 }
 
 func (api referenceAPI) routes(t *testing.T) string {
@@ -66,7 +58,7 @@ func (api referenceAPI) routes(t *testing.T) string {
 					t.Errorf("parameter %s of operation %s needs a description", p.Name, op.ID)
 				}
 			}
-			rows[op.Tags[0]] += referenceRow("`"+strings.ToUpper(method)+"`", "`"+path+"`", op.Role, "`"+op.ID+"`", op.Summary+". "+op.Description)
+			rows[op.Tags[0]] += docs.Row("`"+strings.ToUpper(method)+"`", "`"+path+"`", op.Role, "`"+op.ID+"`", op.Summary+". "+op.Description)
 		}
 	}
 	page := "`GET /openapi.json` has the parameters and bodies; [HTTP API](api.md) explains what all routes share. The least role `none`\n" +
@@ -109,10 +101,10 @@ func (api referenceAPI) fields(t *testing.T, prefix string, object referenceSche
 		if most := cmp.Or(field.MaxLength, field.MaxItems, int(field.Maximum)); most > 0 {
 			limits = append(limits, fmt.Sprint("at most ", most, map[any]string{"string": " bytes", "array": " items"}[kind]))
 		}
-		if field.Description == "" {
-			t.Errorf("the spec field %s%s needs a doc tag", prefix, name)
+		if field.Description == "" && !api.descriptionsOptional {
+			t.Errorf("the field %s%s needs a doc tag", prefix, name)
 		}
-		rows += referenceRow("`"+prefix+name+"`", fmt.Sprint(cmp.Or(kind, any("object"))), strings.Join(limits, "; "), field.Description)
+		rows += docs.Row("`"+prefix+name+"`", fmt.Sprint(cmp.Or(kind, any("object"))), strings.Join(limits, "; "), field.Description)
 		rows += api.fields(t, prefix+name+".", api.resolve(field))
 	}
 	return rows
@@ -124,7 +116,56 @@ func referenceSettings(t *testing.T, n *nodetest.Node) string {
 		if prefix, _, _ := strings.Cut(s.Name, "."); prefix != group {
 			page, group = page+"\n## "+prefix+"\n\n| setting | default | description |\n|---|---|---|\n", prefix
 		}
-		page += referenceRow("`"+s.Name+"`", "`"+string(s.Default)+"`", s.Description)
+		page += docs.Row("`"+s.Name+"`", "`"+string(s.Default)+"`", s.Description)
+	}
+	return page
+}
+
+const referenceFieldsHeader = "| field | type | limits | description |\n|---|---|---|---|\n"
+
+// jobFiles describes what a job file has beyond task specs. The API knows its fields, except those that name local files.
+func (api referenceAPI) jobFiles(t *testing.T) string {
+	schemas := api.Components.Schemas
+	job := referenceSchema{Required: schemas["JobSpec"].Required, Properties: map[string]referenceSchema{}}
+	for field := range reflect.TypeFor[jobfile.JobFile]().Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		schema := schemas["JobSpec"].Properties[name]
+		if name == "steps" {
+			schema.Items, schema.Description = nil, "The steps, each with a unique name"
+		}
+		job.Properties[name] = schema
+	}
+	step := referenceSchema{Properties: maps.Clone(schemas["StepSpec"].Properties)}
+	for name := range schemas["TaskSpec"].Properties {
+		delete(step.Properties, name)
+	}
+	kinds := map[reflect.Kind]string{reflect.String: "string", reflect.Slice: "array", reflect.Int: "integer", reflect.Bool: "boolean"}
+	for field := range reflect.TypeFor[jobfile.FileStep]().Fields() {
+		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name != "" {
+			step.Properties[name] = referenceSchema{Type: kinds[field.Type.Kind()], Description: field.Tag.Get("doc")}
+		}
+	}
+	return "`holdfast job submit` reads a job in [YAML or JSON](file-formats.md). Local paths are relative to the file.\n" +
+		"[Developing a pipeline](../run/pipelines.md) has an example.\n\n## The job\n\n" + referenceFieldsHeader + api.fields(t, "", job) +
+		"\n## A step\n\nA step has the [fields of a task](spec.md), and these:\n\n" + referenceFieldsHeader + api.fields(t, "", step) +
+		"\n## A role in partners\n\n" + referenceFieldsHeader + api.fields(t, "", schemas["Partner"])
+}
+
+func (api referenceAPI) tools(t *testing.T, n *nodetest.Node) string {
+	api.descriptionsOptional = true // each costs the agent tokens, so obvious arguments have none
+	page := "These are the descriptions that an agent gets. It is offered only the tools that its role allows; see [MCP](../agents/mcp.md).\n"
+	for tool, err := range mcpConnect(t, n, n.Token(t, "admin"), "").Tools(t.Context(), nil) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		var arguments referenceSchema
+		if err := json.Unmarshal(accessMust(json.Marshal(tool.InputSchema))(t), &arguments); err != nil {
+			t.Fatal(err)
+		}
+		page += "\n## " + tool.Name + "\n\n" + docs.Text(tool.Description) + "\n"
+		if len(arguments.Properties) > 0 {
+			page += "\n" + referenceFieldsHeader + api.fields(t, "", arguments)
+		}
 	}
 	return page
 }
@@ -138,21 +179,17 @@ func TestReferences(t *testing.T) {
 	if _, body := n.Do(t, "GET", "/openapi.json", "", ""); json.Unmarshal([]byte(body), &api) != nil {
 		t.Fatalf("no OpenAPI document in %.200q", body)
 	}
-	const generated = "\n\n<!-- Generated by make docs. Do not edit. -->\n\n"
-	for name, text := range map[string]string{
-		"routes":   "# Route reference" + generated + api.routes(t),
-		"settings": "# Settings reference" + generated + referenceSettings(t, n),
-		"spec": "# Spec field reference" + generated + "[The sandbox of a task](../run/sandbox.md) explains units, limits and grants.\n\n" +
-			"| spec field | type | limits | description |\n|---|---|---|---|\n" + api.fields(t, "", api.Components.Schemas["TaskSpec"]),
+	spec := "[The sandbox of a task](../run/sandbox.md) explains the limits, and [file formats](file-formats.md) the units.\n\n" +
+		referenceFieldsHeader + api.fields(t, "", api.Components.Schemas["TaskSpec"])
+	for _, page := range []struct{ file, title, body string }{
+		{"routes.md", "Route reference", api.routes(t)},
+		{"settings.md", "Settings reference", referenceSettings(t, n)},
+		{"spec.md", "Spec field reference", spec},
+		{"job-files.md", "Job file reference", api.jobFiles(t)},
+		{"mcp-tools.md", "MCP tool reference", api.tools(t, n)},
 	} {
-		path := "../../docs/reference/" + name + ".md"
-		if *updateReferences {
-			if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if diff := gocmp.Diff(string(accessMust(os.ReadFile(path))(t)), text); diff != "" {
-			t.Errorf("docs/reference/%s.md is out of date; run make docs:\n%s", name, diff)
+		if err := docs.CheckReference("../../docs/reference/"+page.file, page.title, page.body, *updateReferences); err != nil {
+			t.Error(err)
 		}
 	}
 }

@@ -102,9 +102,10 @@ func jobSubmitCmd(a *cli.App) *cobra.Command {
 		Use: "submit FILE", Short: "Submit a job from a file", Args: cli.ExactArgs(1),
 		Long: `Submit a job from a YAML or JSON file, or from standard input for "-", and print
 its ID. A step is a task spec that may also have needs, inputs_from, after_any,
-after_each, array, lines, each_line, each_row, key, partners, max_parallel,
-max_failures, temporary_outputs and reusable. An env beside steps applies to them
-all. Local paths are relative to the file:
+after_each, array, lines, items, each_line, each_row, separator, header_line,
+each_input, each_object, key, partners, batch, max_parallel, max_failures,
+temporary_outputs and reusable; see reference/job-files.md in the manual. An env
+beside steps applies to them all. Local paths are relative to the file:
 
   steps:
     - name: square
