@@ -308,12 +308,15 @@ func TestImportProblem(t *testing.T) {
 	}
 }
 
-// Routes, commands and spec fields are listed, and not switched on by an import.
+// Routes, commands, spec fields and features are listed, and not switched on by an import.
 func TestNothingRegistersInInit(t *testing.T) {
 	eachGoFile(t, func(file string, src []byte) {
-		listed := strings.HasPrefix(file, "cmd/") || strings.HasPrefix(file, "node/api/") || strings.HasPrefix(file, "node/internal/work/taskspec/")
+		if file == "node/api/embedded.go" {
+			return // it repeats a line of node/features.go, for programs without a node
+		}
+		listed := strings.HasPrefix(file, "cmd/") || strings.HasPrefix(file, "node/api/") || strings.HasPrefix(file, nodePackages)
 		if listed && !strings.HasSuffix(file, "_test.go") && bytes.Contains(src, []byte("\nfunc init()")) {
-			t.Errorf("%s has an init function: add routes in its package's Register, commands in main.go, and spec fields in taskspec/fields.go", file)
+			t.Errorf("%s has an init function: add routes in its package's Register, commands in main.go, spec fields in taskspec/fields.go, and the rest in node/features.go", file)
 		}
 	})
 }

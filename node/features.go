@@ -127,6 +127,33 @@ var attemptHooks = []attempt.Hook{
 	secrets.Hook,                      // last: nothing overrides a secret
 }
 
+// These tell lower layers about the features above them. They apply to the whole process, so a
+// program that opens stored state without starting a node has them too.
+func init() {
+	// What tables refer to. A collection deletes every blob that nothing holds.
+	blobs.Hold(images.HoldImported)
+	blobs.Hold(volumes.HoldVersions)
+	blobs.Hold(jobs.HoldFiles)
+	blobs.Hold(workspace.HoldSaves)
+	blobs.Hold(workspace.HoldMemoryImages)
+
+	// What specs refer to, besides their inputs.
+	blobs.HoldSpec(images.HoldTaskImage)
+	blobs.HoldSpec(jobs.HoldItems)
+	blobs.HoldSpec(workspace.HoldTaskSave)
+
+	// What a working directory starts with, in this order.
+	workdir.AddInputs(jobs.InputsFromItems)
+	workdir.AddInputs(jobs.InputsFromSteps)
+	workdir.AddInputs(workspace.InputsFromLastSave)
+
+	// How the outputs of a job's tasks are told apart in a bucket.
+	bucketoutput.NameItems(jobs.OwnDir)
+	bucketoutput.DigestRows(jobs.DigestTaskRows)
+
+	volumes.RebindTemplatesOnRestore()
+}
+
 // requireControls refuses a list without a security control. Nothing else calls
 // most of them, so a node would serve without one and show no error.
 func requireControls(list []feature.Feature) error {

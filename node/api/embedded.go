@@ -8,7 +8,11 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/pipeline"
+	"holdfast/node/internal/storage/volumes"
 )
+
+// A program with its own Backend may restore a backup without importing package node.
+func init() { volumes.RebindTemplatesOnRestore() }
 
 // hostFor returns a node's host. Config is exported, so the Backend may also be
 // another program's: it gets a host with empty tables and no features, and a

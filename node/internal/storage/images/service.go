@@ -72,17 +72,18 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	return s, nil
 })
 
-func init() {
-	blobs.Hold(func(view fsm.View, refs *blobs.Refs) {
-		for image := range fsm.Images.Scan(view, "", "") {
-			refs.Blob(image.Namespace, image.Blob)
-		}
-	})
-	blobs.HoldSpec(func(spec *fsm.Spec, refs *blobs.Refs) {
-		if spec.Image != nil {
-			refs.Blob(fsm.NamespaceName(spec.Shape.Namespace), spec.Image.Blob)
-		}
-	})
+// HoldImported keeps the blobs of imported images.
+func HoldImported(view fsm.View, refs *blobs.Refs) {
+	for image := range fsm.Images.Scan(view, "", "") {
+		refs.Blob(image.Namespace, image.Blob)
+	}
+}
+
+// HoldTaskImage keeps the blob of a spec's image.
+func HoldTaskImage(spec *fsm.Spec, refs *blobs.Refs) {
+	if spec.Image != nil {
+		refs.Blob(fsm.NamespaceName(spec.Shape.Namespace), spec.Image.Blob)
+	}
 }
 
 var (

@@ -45,10 +45,8 @@ func (s *Service) openCopies(yield func(workcopy.OpenCopy) bool) {
 	})
 }
 
-func init() { blobs.Hold(holdVersions) }
-
-// holdVersions keeps the versions of volumes, and those that tasks and jobs have.
-func holdVersions(view fsm.View, refs *blobs.Refs) {
+// HoldVersions keeps the versions of volumes, and those that tasks and jobs have.
+func HoldVersions(view fsm.View, refs *blobs.Refs) {
 	for v := range fsm.Volumes.Scan(view, "", "") {
 		for _, digest := range v.Blobs() {
 			refs.Blob(v.Namespace, digest)

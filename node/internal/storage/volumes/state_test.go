@@ -15,6 +15,8 @@ import (
 	"holdfast/node/internal/framework/statetest"
 )
 
+func init() { RebindTemplatesOnRestore() }
+
 // rig is a state with one node and the volume "v".
 type rig struct {
 	*statetest.State

@@ -3,13 +3,15 @@ package volumes
 import (
 	"encoding/json"
 	"slices"
+	"sync"
 
 	"holdfast/client"
 	"holdfast/fsm"
 )
 
+// RebindTemplatesOnRestore adds a step to every restore in this process, however often it is called.
 // The state machine binds restored work to renamed volumes, but cannot read a template's spec.
-func init() { fsm.OnRestore(rebindTemplates) }
+var RebindTemplatesOnRestore = sync.OnceFunc(func() { fsm.OnRestore(rebindTemplates) })
 
 func rebindTemplates(tx *fsm.Tx, own, backup fsm.View) error {
 	for t := range fsm.Templates.Scan(tx, "", "") {

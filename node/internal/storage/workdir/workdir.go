@@ -39,7 +39,8 @@ func Hook(share ShareFunc) attempt.Hook {
 func Needed(spec *fsm.Spec) bool { return spec.DiskBytes > 0 || hasFiles(spec) }
 
 func hasFiles(spec *fsm.Spec) bool {
-	return len(spec.Inputs)+len(spec.Outputs) > 0 || slices.ContainsFunc(inputSources, func(s InputSource) bool { return s.Applies(spec) })
+	named := len(spec.Inputs)+len(spec.Outputs) > 0 || spec.Save != nil
+	return named || slices.ContainsFunc(inputSources, func(s InputSource) bool { return s.Applies(spec) })
 }
 
 // Bytes returns the size of a task's working directory.

@@ -58,17 +58,16 @@ type ItemInput struct {
 	PartDigest string `json:"d,omitempty"`
 }
 
-func init() {
-	workdir.AddInputs(workdir.InputSource{
-		Applies: func(spec *fsm.Spec) bool {
-			return spec.Items != nil && len(spec.Items.Content)+len(spec.Items.Access) > 0
-		},
-		Listed: itemInputs,
-	})
-	blobs.HoldSpec(holdItems)
+// InputsFromItems gives an array's task the files of its item.
+var InputsFromItems = workdir.InputSource{
+	Applies: func(spec *fsm.Spec) bool {
+		return spec.Items != nil && len(spec.Items.Content)+len(spec.Items.Access) > 0
+	},
+	Listed: itemInputs,
 }
 
-func holdItems(spec *fsm.Spec, refs *blobs.Refs) {
+// HoldItems keeps the items of an array, and their files.
+func HoldItems(spec *fsm.Spec, refs *blobs.Refs) {
 	if spec.Items == nil {
 		return
 	}

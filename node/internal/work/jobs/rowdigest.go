@@ -25,8 +25,8 @@ type rowDigester struct {
 	sheets    map[fsm.StepRef]string
 }
 
-// digestRows is a bucketoutput.RowsFunc.
-func digestRows(ctx context.Context, h *feature.Host, task *attempt.Task) string {
+// DigestTaskRows is a bucketoutput.RowsFunc.
+func DigestTaskRows(ctx context.Context, h *feature.Host, task *attempt.Task) string {
 	if task.Spec.Element == nil {
 		return ""
 	}

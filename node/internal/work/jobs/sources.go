@@ -110,8 +110,8 @@ func VisitDirs(ctx context.Context, h *feature.Host, namespace string, step *fsm
 	return nil
 }
 
-// ownDir returns the directory of a running task's element, or "" outside an array.
-func ownDir(ctx context.Context, h *feature.Host, task *attempt.Task) (string, error) {
+// OwnDir returns the directory of a running task's element, or "" outside an array.
+func OwnDir(ctx context.Context, h *feature.Host, task *attempt.Task) (string, error) {
 	if task.Spec.Element == nil {
 		return "", nil
 	}

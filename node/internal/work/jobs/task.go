@@ -9,7 +9,6 @@ import (
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/storage/blobs"
-	"holdfast/node/internal/storage/bucketoutput"
 	"holdfast/node/internal/storage/workdir"
 	"holdfast/node/rpc"
 )
@@ -25,15 +24,11 @@ const (
 // Hook sets the variables of a job's task.
 var Hook attempt.Hook = setEnvironment
 
-func init() {
-	workdir.AddInputs(workdir.InputSource{
-		Applies: func(spec *fsm.Spec) bool { return spec.Element != nil && spec.Element.HasSources },
-		Listed:  SourceInputs,
-		Awaited: sourceContent,
-	})
-	blobs.Hold(holdFiles)
-	bucketoutput.NameItems(ownDir)
-	bucketoutput.DigestRows(digestRows)
+// InputsFromSteps gives a job's task the outputs of the steps that it needs.
+var InputsFromSteps = workdir.InputSource{
+	Applies: func(spec *fsm.Spec) bool { return spec.Element != nil && spec.Element.HasSources },
+	Listed:  SourceInputs,
+	Awaited: sourceContent,
 }
 
 func setEnvironment(ctx context.Context, a *attempt.Attempt) error {
@@ -75,8 +70,8 @@ var fetchLine = attempt.DefineLookup("jobs.line", func(ctx context.Context, h *f
 	return line, blobs.AttemptError(err)
 })
 
-// holdFiles keeps what schedules and jobs may still read from being collected.
-func holdFiles(v fsm.View, refs *blobs.Refs) {
+// HoldFiles keeps what schedules and jobs may still read from being collected.
+func HoldFiles(v fsm.View, refs *blobs.Refs) {
 	outputs := map[fsm.StepRef]string{} // to namespace
 	holdInputs := func(p *fsm.JobPlan) {
 		for _, step := range p.Steps {

@@ -278,7 +278,7 @@ func (c *cluster) collectImages() {
 		return
 	}
 	refs := blobs.NewRefs()
-	holdImages(c.state.View(), refs)
+	HoldMemoryImages(c.state.View(), refs)
 	held := slices.Collect(refs.Keys())
 	sweep := fsm.SweepBlobs{Before: c.state.Time.UnixNano() + 1}
 	for b := range fsm.Blobs.Scan(c.state, "", "") {

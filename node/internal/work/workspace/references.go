@@ -13,13 +13,10 @@ import (
 
 // This file tells the blob store and the scheduler which content workspaces need.
 
-func init() {
-	workdir.AddInputs(workdir.InputSource{
-		Applies:  func(spec *fsm.Spec) bool { return spec.Workspace != "" },
-		Snapshot: lastSave,
-	})
-	blobs.Hold(holdSaves)
-	blobs.Hold(holdImages)
+// InputsFromLastSave gives a workspace the files that it has saved.
+var InputsFromLastSave = workdir.InputSource{
+	Applies:  func(spec *fsm.Spec) bool { return spec.Workspace != "" },
+	Snapshot: lastSave,
 }
 
 // lastSave returns the save that a workspace's attempt would start from, and whether
@@ -32,7 +29,8 @@ func lastSave(h *feature.Host, task *attempt.Task) (digest string, complete bool
 	return w.Blob, w.SavedAttempt != 0
 }
 
-func holdSaves(view fsm.View, refs *blobs.Refs) {
+// HoldSaves keeps the saves of workspaces, and what they need to start again.
+func HoldSaves(view fsm.View, refs *blobs.Refs) {
 	holdSpec := func(encoded []byte, inputs bool) {
 		var spec fsm.Spec
 		if fsm.Unmarshal(encoded, &spec) == nil {
@@ -84,7 +82,8 @@ func neededAgents(view fsm.View) (digests map[string]bool, unknown bool) {
 	return digests, unknown
 }
 
-func holdImages(view fsm.View, refs *blobs.Refs) {
+// HoldMemoryImages keeps the memory images of workspaces, and what restoring them needs.
+func HoldMemoryImages(view fsm.View, refs *blobs.Refs) {
 	for namespace, image := range memoryImages(view) {
 		refs.Blob(namespace, image)
 		pin, _ := fsm.MemoryVolumes.Get(view, namespace+"/"+image)

@@ -24,13 +24,11 @@ import (
 // This file starts a task from a save. The task sees the files as a new workspace would, and
 // shares their layer with such workspaces. Its changes go to its own volume, and are never saved.
 
-func init() {
-	workdir.AddInputs(workdir.InputSource{Applies: func(spec *fsm.Spec) bool { return spec.Save != nil }})
-	blobs.HoldSpec(func(spec *fsm.Spec, refs *blobs.Refs) {
-		if spec.Save != nil {
-			refs.Blob(fsm.NamespaceName(spec.Shape.Namespace), spec.Save.Blob)
-		}
-	})
+// HoldTaskSave keeps the save that a task starts from.
+func HoldTaskSave(spec *fsm.Spec, refs *blobs.Refs) {
+	if spec.Save != nil {
+		refs.Blob(fsm.NamespaceName(spec.Shape.Namespace), spec.Save.Blob)
+	}
 }
 
 // DescribeSave reports whether a save is known to be of a writable root, and to have no owners.
