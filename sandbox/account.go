@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,6 +23,9 @@ type HostAccount struct {
 	Home   string
 	// Hidden are host directories that every mount shows as empty. They may have links in them.
 	Hidden []string
+	// Unresponsive are mount points of the host that are known to hang. One that lies
+	// below a mount is left out without being touched.
+	Unresponsive []string
 }
 
 // Group is a group of a HostAccount.
@@ -32,8 +34,8 @@ type Group struct {
 	ID   uint32
 }
 
-// maxAccountGroups keeps a gid_map within the page that the kernel accepts.
-const maxAccountGroups = 64
+// maxAccountGroups counts the primary group too.
+const maxAccountGroups = 1 + 256
 
 func (a *HostAccount) user() User { return User{a.UID, a.Groups[0].ID} }
 
@@ -109,16 +111,11 @@ func (c *cell) openAccount(req *request, g grants) (*os.File, error) {
 		inside = c.who.host
 		req.Account.Passwd, req.Account.Group = g.account.etcFiles()
 	}
-	req.Account.UIDMap = idRange(inside.UID, uint32(c.who.uid), 1)
-	req.Account.GIDMap = idRange(inside.GID, uint32(c.who.gid), 1)
-	mapped := []uint32{inside.GID}
+	req.Account.UIDMap = c.rt.users.accountMap(c.who.host.UID, inside.UID)
+	req.Account.GIDMap = c.rt.groups.accountMap(c.who.host.GID, inside.GID)
 	for _, group := range c.who.groups {
 		gid, _ := c.rt.groups.inside(group) // identityOf has checked it
 		req.Account.Groups = append(req.Account.Groups, uint32(gid))
-		if !slices.Contains(mapped, group) && gid != c.who.gid { // an unmapped group still grants access
-			req.Account.GIDMap += idRange(group, uint32(gid), 1)
-			mapped = append(mapped, group)
-		}
 	}
 	fd, _, err := c.l.call(request{Kind: kindAccount, UID: req.UID, GID: req.GID, Account: req.Account}, nil)
 	if err != nil {
@@ -201,110 +198,4 @@ func (s *script) account(a *accountRequest) {
 		s.coverFile("/etc/passwd", a.Passwd)
 		s.coverFile("/etc/group", a.Group)
 	}
-}
-
-// maxCovers keeps the descriptors of a request within one message.
-const maxCovers = 32
-
-// coveredTargets returns where a sandbox's mounts would show its account's hidden directories.
-func coveredTargets(a *HostAccount, mounts []Mount) (targets []string, _ error) {
-	for _, hidden := range a.Hidden {
-		// A home that is not mounted may hang without holding up the task.
-		near := func(m Mount) bool {
-			return within(hidden, m.Source) || within(m.Source, hidden) || within(m.Source, a.Home)
-		}
-		if !slices.ContainsFunc(mounts, near) {
-			continue
-		}
-		real, mount, err := a.resolve(hidden)
-		if err != nil {
-			return nil, err
-		}
-		if real == "" {
-			continue
-		}
-		for i, m := range mounts {
-			if within(m.Source, real) {
-				return nil, invalid(fmt.Sprintf("Mounts[%d].Source", i), "%s is hidden from tasks, since it may hold your sign-in", hidden)
-			}
-			target := m.Target + strings.TrimPrefix(real, m.Source)
-			// A grant leaves out what the host has mounted below its source.
-			shown := within(real, m.Source) && within(m.Source, mount) && innermost(mounts, target) == i
-			if shown && !slices.Contains(targets, target) {
-				targets = append(targets, target)
-			}
-		}
-	}
-	if len(targets) > maxCovers {
-		return nil, invalid("Mounts", "they show the hidden directories in %d places, at most %d", len(targets), maxCovers)
-	}
-	return targets, nil
-}
-
-// resolve returns the path of a directory without links, and the top of the host's mount that
-// has it. Both are "" if the account reaches no directory there.
-func (a *HostAccount) resolve(dir string) (real, mount string, _ error) {
-	found := make(chan [2]string, 1)
-	_, _, err := openInTime(Mount{Source: dir}, func() (int, bool, error) {
-		return -1, false, a.call(func() error {
-			// Unlike EvalSymlinks, this reports a loop of links as ELOOP.
-			if _, err := os.Stat(dir + "/"); err != nil {
-				return err
-			}
-			real, err := filepath.EvalSymlinks(dir)
-			if err != nil {
-				return err
-			}
-			top, err := mountTop(real)
-			found <- [2]string{real, top}
-			return err
-		})
-	})
-	switch {
-	case err == nil:
-		paths := <-found
-		return paths[0], paths[1], nil
-	case blamesPath(err), errors.Is(err, unix.ELOOP):
-		return "", "", nil
-	}
-	return "", "", fmt.Errorf("look for the hidden directory %s: %w", dir, err)
-}
-
-// mountTop returns the nearest mount point at or above a directory, or "" for the root.
-func mountTop(dir string) (string, error) {
-	for ; dir != "/"; dir = filepath.Dir(dir) {
-		var st unix.Statx_t
-		if err := unix.Statx(unix.AT_FDCWD, dir, unix.AT_SYMLINK_NOFOLLOW, 0, &st); err != nil {
-			return "", err
-		}
-		if st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 {
-			return dir, nil
-		}
-	}
-	return "", nil
-}
-
-// addCovers adds an empty, read-only directory for each of coveredTargets, after the grants.
-func addCovers(g grants, files []*os.File, targets []mountTarget) ([]*os.File, []mountTarget, error) {
-	if g.account == nil {
-		return files, targets, nil
-	}
-	covered, err := coveredTargets(g.account, g.mounts)
-	if err != nil {
-		return files, nil, err
-	}
-	for _, target := range covered {
-		inCover := slices.ContainsFunc(covered, func(other string) bool { return other != target && within(target, other) })
-		if inCover {
-			continue
-		}
-		const flags = unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV
-		empty, err := newMount("tmpfs", flags, [][2]string{{"mode", "0755"}})
-		if err != nil {
-			return files, nil, err
-		}
-		files = append(files, empty)
-		targets = append(targets, mountTarget{Target: target, Dir: true, Nested: true})
-	}
-	return files, targets, nil
 }

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
-	"golang.org/x/sys/unix"
 )
 
 const labGroup = 4100
@@ -117,12 +115,6 @@ func TestAccountHidesDirectories(t *testing.T) {
 	}
 	spec.Mounts = []Mount{{Source: signIn + "/session", Target: "/a"}}
 	wantInvalid(t, r, spec, "is hidden")
-
-	// The host's mounts below a source are no part of a grant.
-	mustDo(t, unix.Mount("tmpfs", a.Home+"/dotfiles", "tmpfs", 0, ""), os.Mkdir(signIn, 0o755))
-	t.Cleanup(func() { mustDo(t, unix.Unmount(a.Home+"/dotfiles", unix.MNT_DETACH)) })
-	spec.Mounts = []Mount{{Source: a.Home, Target: "/a"}}
-	wantExit(t, runSpec(t, r, spec), 0)
 }
 
 func TestOwnerWritesToDirectoriesOfOtherGroups(t *testing.T) {
@@ -192,5 +184,18 @@ func TestRangesOfAccountsAreMerged(t *testing.T) {
 	cfg.AccountGIDs = []IDRange{{1, 200_000}}
 	if _, _, err := idMaps(cfg); err == nil {
 		t.Error("a range around the sandboxes' own was accepted")
+	}
+}
+
+func TestAccountMapKeepsEveryID(t *testing.T) {
+	m := idMap{count: 10, extra: []IDRange{{100, 100}, {1000, 1999}}}
+	for shown, want := range map[uint32]string{
+		1500: "1500 511 1\n100 10 1\n1000 11 500\n1501 512 499\n",
+		0:    "0 511 1\n100 10 1\n1000 11 500\n1501 512 499\n",
+		1000: "1000 511 1\n1500 11 1\n100 10 1\n1001 12 499\n1501 512 499\n",
+	} {
+		if got := m.accountMap(1500, shown); got != want {
+			t.Errorf("as %d: got %q, want %q", shown, got, want)
+		}
 	}
 }

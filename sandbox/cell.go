@@ -47,6 +47,8 @@ type cell struct {
 	meets   bool     // it has a folder of the host's, with sockets to others perhaps
 
 	mountPoints string // a temporary directory, see overlay
+
+	mountWarning string // see Sandbox.MountWarning
 }
 
 // grants is what a cell shows beside its own root.
@@ -332,7 +334,7 @@ func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, er
 		files = append(files, os.NewFile(uintptr(fd), m.Source))
 		targets = append(targets, mountTarget{Target: m.Target, Dir: dir, Writable: m.Writable, Nested: outerOf(g.mounts, i) >= 0})
 	}
-	if files, targets, err = addCovers(g, files, targets); err != nil {
+	if files, targets, err = c.addAccountMounts(g, files, targets); err != nil {
 		return files, nil, err
 	}
 	if len(g.secrets) > 0 || g.secretsLater {

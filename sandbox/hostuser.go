@@ -95,6 +95,31 @@ func (m idMap) mappings() []syscall.SysProcIDMap {
 	return list
 }
 
+// accountMap returns the uid_map or gid_map of a sandbox whose account has the ID own on the host,
+// and shown inside. Those two trade places, and every other extra ID keeps its number, because
+// a program cannot copy an ACL that names an unmapped ID. Taking one on would need a capability.
+func (m idMap) accountMap(own, shown uint32) (lines string) {
+	add := func(as, first, last uint32) {
+		if parent, known := m.inside(first); known && first <= last {
+			lines += idRange(as, uint32(parent), IDRange{first, last}.size())
+		}
+	}
+	add(shown, own, own)
+	if shown != own {
+		add(own, shown, shown)
+	}
+	for _, r := range m.extra {
+		for _, traded := range []uint32{min(own, shown), max(own, shown)} {
+			if r.First <= traded && traded <= r.Last {
+				add(r.First, r.First, traded-1)
+				r.First = traded + 1
+			}
+		}
+		add(r.First, r.First, r.Last)
+	}
+	return lines
+}
+
 // otherGroups returns the lines of a gid_map that give every group but one and root's an ID that no
 // process has. The kernel lets nobody write to a file whose group a mount does not map, not even its owner.
 func otherGroups(except uint32) (lines string) {

@@ -112,7 +112,7 @@ type Scratch struct {
 }
 
 // Mount grants one host file or folder. The grant covers one file system: what
-// the host has mounted below Source is not part of it. Target may lie inside
+// the host has mounted below Source is part of it only with Spec.Account. Target may lie inside
 // another mount, if it exists there and no symbolic link leads to it.
 //
 // A writable Source must belong to a user and group other than root, and its

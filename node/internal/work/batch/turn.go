@@ -3,6 +3,7 @@ package batch
 import (
 	"cmp"
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -64,6 +65,9 @@ func (t *turn) run(ctx context.Context, command sandbox.Command, out sandbox.Str
 	t.mu.Unlock()
 	if !t.passedOn {
 		res = t.endSandbox(res, interrupted)
+	}
+	if native, ok := t.Instance.(*sandbox.Sandbox); ok && !strings.Contains(res.Message, native.MountWarning()) {
+		res.Message = strings.TrimPrefix(res.Message+"; "+native.MountWarning(), "; ")
 	}
 	res.Usage = t.used()
 	res.Weaker = weaker
