@@ -60,7 +60,11 @@ func admitCaps(s *Admitter, _ string, spec *fsm.Spec, prefix string) *problem.Er
 		return nil
 	}
 	n, _ := fsm.FindNamespace(s.Host.State, fsm.NamespaceName(spec.Shape.Namespace))
-	return holdToCaps(n, spec, prefix)
+	if p := holdToCaps(n, spec, prefix); p != nil {
+		return p
+	}
+	tolerateOutages(s.Host.State, &spec.Shape)
+	return nil
 }
 
 // holdToCaps gives a spec its namespace's defaults, and refuses what it asks for beyond the caps.
