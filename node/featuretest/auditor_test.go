@@ -52,6 +52,7 @@ func TestAuditorLearnsWhoRanAndReadWhat(t *testing.T) {
 		accessMust(blobRead(reader.OpenBlob(ctx, *saved.Save)))(t)
 	}
 	blobRun(t, ann, "cat /data/notes", volumeSpec("ro"), "succeeded")
+	blobRun(t, ann, "cat diary", client.TaskSpec{FilesFrom: saved.Save.Digest}, "succeeded")
 	workspaceCreate(t, ann, client.WorkspaceRequest{Name: "copy", From: "dev"})
 	reads := auditorFinds(t, auditor, client.EventQuery{Types: []string{"content.read"}}, func(e client.Event) string {
 		if e.Principal != "user:ann" || e.Token != personal.ID || e.Namespace != "default" {
@@ -61,7 +62,8 @@ func TestAuditorLearnsWhoRanAndReadWhat(t *testing.T) {
 	})
 	if want := []string{
 		`read-volume volume default/data "notes"`, `read-workspace-file workspace default/dev "diary"`, "get-output task default/" + task.ID,
-		"read-volume volume default/data", "get-blob workspace default/dev", "mount-volume volume default/data", "create-workspace workspace default/dev",
+		"read-volume volume default/data", "get-blob workspace default/dev", "mount-volume volume default/data",
+		"read-workspace-file workspace default/dev", "create-workspace workspace default/dev",
 	}; !slices.Equal(reads, want) {
 		t.Errorf("the reads are %q, want %q", reads, want)
 	}

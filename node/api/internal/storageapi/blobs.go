@@ -217,7 +217,7 @@ func (b *blobRoutes) open(ctx context.Context, c *core.Call, path BlobPath, offs
 	if err != nil {
 		return nil, nil, err
 	}
-	err = taskspec.GuardDigests(b.state, b.pipe, c.Caller).Check(path.Digest)
+	err = taskspec.GuardDigests(b.state, b.pipe, c.Caller).For(c.Op.ID).Check(path.Digest)
 	if err == nil {
 		content, err = b.archive.OpenDownload(ctx, c.Namespace, path.Digest, offset)
 	}
@@ -225,7 +225,6 @@ func (b *blobRoutes) open(ctx context.Context, c *core.Call, path BlobPath, offs
 		release()
 		return nil, nil, err
 	}
-	b.noteSaveReads(c, path.Digest)
 	return content, release, nil
 }
 

@@ -3,7 +3,6 @@ package storageapi
 import (
 	"context"
 	"io"
-	"maps"
 	"net/http"
 	"slices"
 
@@ -54,7 +53,7 @@ func (b *blobRoutes) readBlobs(ctx context.Context, c *core.Call, in *core.BodyI
 		return nil, err
 	}
 	defer release()
-	guard := taskspec.GuardDigests(b.state, b.pipe, c.Caller)
+	guard := taskspec.GuardDigests(b.state, b.pipe, c.Caller).For(c.Op.ID)
 	contents := make([][]byte, len(req.Blobs))
 	var group errgroup.Group
 	group.SetLimit(smallBlobsAhead)
@@ -76,7 +75,6 @@ func (b *blobRoutes) readBlobs(ctx context.Context, c *core.Call, in *core.BodyI
 			found.Contents[req.Blobs[i].Digest] = content
 		}
 	}
-	b.noteSaveReads(c, slices.Collect(maps.Keys(found.Contents))...)
 	return &core.Reply[client.BlobContents]{Body: found}, nil
 }
 

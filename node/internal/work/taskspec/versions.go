@@ -2,6 +2,7 @@ package taskspec
 
 import (
 	"slices"
+	"sync"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -12,19 +13,28 @@ import (
 // emptyTarBytes is the size of a version without files, which equals any other empty archive.
 const emptyTarBytes = 1024
 
+// readSave is the action that reading a workspace's files needs.
+const readSave = "read-workspace-file"
+
 // DigestGuard keeps a caller who names a blob by its digest from getting a volume's files.
+// It records the use of somebody else's volume or save.
 type DigestGuard struct {
 	state   fsm.View
 	prefix  string // of the namespace's keys
 	pipe    *pipeline.Pipeline
 	caller  *pipeline.Caller
 	volumes map[string][]*fsm.Volume // by the digests of their versions
+
+	saves      func() map[string][]pipeline.Resource // by digest
+	saveAction string
 }
 
 // GuardDigests returns the guard for one request.
 func GuardDigests(state fsm.Reader, pipe *pipeline.Pipeline, c *pipeline.Caller) DigestGuard {
 	prefix := fsm.NamespaceName(c.Namespace) + "/"
-	g := DigestGuard{state.View(), prefix, pipe, c, map[string][]*fsm.Volume{}}
+	view := state.View()
+	g := DigestGuard{state: view, prefix: prefix, pipe: pipe, caller: c, volumes: map[string][]*fsm.Volume{}, saveAction: readSave}
+	g.saves = sync.OnceValue(func() map[string][]pipeline.Resource { return savesByDigest(view, prefix) })
 	for v := range fsm.Volumes.Scan(g.state, prefix, "") {
 		for _, digest := range v.Blobs() {
 			g.volumes[digest] = append(g.volumes[digest], &v)
@@ -38,6 +48,23 @@ func GuardDigests(state fsm.Reader, pipe *pipeline.Pipeline, c *pipeline.Caller)
 		}
 	}
 	return g
+}
+
+// For names the action under which the use of a save is recorded.
+func (g DigestGuard) For(action string) DigestGuard {
+	g.saveAction = action
+	return g
+}
+
+func savesByDigest(view fsm.View, prefix string) map[string][]pipeline.Resource {
+	holders := map[string][]pipeline.Resource{}
+	for w := range fsm.Workspaces.Scan(view, prefix, "") {
+		holders[w.Blob] = append(holders[w.Blob], pipeline.Resource{Kind: "workspace", Name: w.Name, Owner: w.Owner})
+	}
+	for save := range fsm.WorkspaceSaves.Scan(view, prefix, "") {
+		holders[save.Blob] = append(holders[save.Blob], pipeline.Resource{Kind: "save", Name: save.Name, Owner: save.Owner})
+	}
+	return holders
 }
 
 // Check refuses a digest that is a version only of volumes which the caller may not read,
@@ -55,6 +82,7 @@ func (g DigestGuard) Check(digests ...string) error {
 			return pipeline.Errorf(client.CodeForbidden, "blob %s has the files of a volume that you may not read: ask its owner to share it", digest)
 		default:
 			g.noteRead(owners)
+			g.pipe.NoteSharedRead(g.caller, g.saveAction, g.saves()[digest])
 		}
 	}
 	return nil
