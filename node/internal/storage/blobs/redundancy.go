@@ -41,6 +41,31 @@ type census struct {
 	Answered []string   `cbor:"2,keyasint"`
 	Groups   []*holding `cbor:"3,keyasint"`
 	LostInS3 holding    `cbor:"4,keyasint"` // the other chunks in S3 are not counted
+
+	// The chunks behind the counts of lost ones, which only the leader has.
+	unheld     []fsm.Blob
+	bucketLoss *bucketLoss
+}
+
+// withoutRepaired leaves out the lost chunks that have since been stored again, as by a
+// restore. The next census of a large store may be a minute away.
+func (c *census) withoutRepaired(state fsm.Reader) *census {
+	if c == nil {
+		return nil
+	}
+	var unheld holding
+	for _, b := range c.unheld {
+		if current(state, b) {
+			unheld.Chunks++
+			unheld.Bytes += b.Size
+		}
+	}
+	fresh := &census{At: c.At, Answered: c.Answered, LostInS3: c.bucketLoss.count(state)}
+	fresh.Groups = slices.DeleteFunc(slices.Clone(c.Groups), func(g *holding) bool { return len(g.Servers) == 0 })
+	if unheld.Chunks > 0 {
+		fresh.Groups = append(fresh.Groups, &unheld)
+	}
+	return fresh
 }
 
 // holding is the chunks that are on exactly these servers.
@@ -68,6 +93,9 @@ func tally(servers []inventory, chunks []fsm.Blob, exists func(fsm.Blob) bool) *
 		}
 		if len(holders) < len(c.Answered) && !exists(b) {
 			continue
+		}
+		if len(holders) == 0 {
+			c.unheld = append(c.unheld, b)
 		}
 		key := strings.Join(holders, " ")
 		if groups[key] == nil {
@@ -139,7 +167,7 @@ func (c *census) settled(members []consensus.Member) bool {
 
 // Redundancy applies the leader's latest census to the members. It is nil if there is none.
 func (s *Store) Redundancy(ctx context.Context, members []consensus.Member) *client.Redundancy {
-	c := s.census.Load()
+	c := s.census.Load().withoutRepaired(s.host.State.View())
 	if to := s.host.LeaderID(); fsm.Blobs.Len(s.host.State) == 0 {
 		c = &census{At: s.host.Now()}
 	} else if to != s.host.NodeID {
@@ -157,7 +185,7 @@ func (s *Store) Redundancy(ctx context.Context, members []consensus.Member) *cli
 
 func (s *Store) serveCensus(context.Context, string, []byte) (any, error) {
 	if c := s.census.Load(); c != nil {
-		return c, nil
+		return c.withoutRepaired(s.host.State.View()), nil
 	}
 	return nil, rpc.Errorf(rpc.CodeUnavailable, "the copies have not been counted yet")
 }
@@ -259,6 +287,7 @@ func (s *Store) censusDuty() leader.Duty {
 			if c == nil || loss != lastLoss || fsm.Blobs.Changed(last, view) || !c.settled(members) {
 				c, surveyed = s.countCopies(ctx, &copies, view, members)
 				c.LostInS3, lastLoss = loss.count(s.host.State), loss
+				c.bucketLoss = loss
 				c.At, last = s.host.Now(), view
 				s.census.Store(c)
 			}
@@ -290,7 +319,7 @@ func (s *Store) registerMetrics() {
 	counted := func(name, help string, count func(*client.Redundancy) int) {
 		metrics.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help + " Only the leader counts them."}, func() float64 {
 			if c := s.census.Load(); c != nil {
-				return float64(count(c.redundancy(s.Members(s.life))))
+				return float64(count(c.withoutRepaired(s.host.State.View()).redundancy(s.Members(s.life))))
 			}
 			return 0
 		})
