@@ -18,6 +18,8 @@ type Leftover struct {
 	Personal bool   `json:"personal,omitempty" doc:"It is a personal token"`
 	Reason   string `json:"reason,omitempty" doc:"What its owner has lost, in a list of several owners' work"`
 	Secret   string `json:"secret,omitempty" doc:"The secret because of which it is listed"`
+
+	HostAccount bool `json:"host_account,omitempty" doc:"It runs as its owner's host account, and so cannot be transferred"`
 }
 
 // Leftovers is what a user leaves behind, or what was stopped.

@@ -1,6 +1,9 @@
 package accesscmd
 
 import (
+	"context"
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
@@ -16,7 +19,7 @@ type hostAccountFlags struct {
 
 func (h *hostAccountFlags) add(c *cobra.Command) {
 	c.Flags().StringVar(&h.account, "host-account", "", "let the user's tasks run as this account of the nodes: "+cli.HostAccountSyntax+"; a name alone is looked up on this machine")
-	c.Flags().StringSliceVar(&h.groups, "host-group", nil, "with --host-account, a further group as NAME:GID; repeatable (default those of a looked-up account, from GID 1000 up)")
+	c.Flags().StringSliceVar(&h.groups, "host-group", nil, "with --host-account, a supplementary group as NAME:GID; repeatable; replaces all that were looked up (default those from GID 1000 up)")
 	c.Flags().BoolVar(&h.remove, "no-host-account", false, "remove the user's host account")
 	c.MarkFlagsMutuallyExclusive("host-account", "no-host-account")
 }
@@ -47,4 +50,25 @@ func (h *hostAccountFlags) apply(c *cobra.Command, u *client.UserUpdate) (err er
 		u.HostAccount.Groups = append(u.HostAccount.Groups, g)
 	}
 	return nil
+}
+
+// warnOfSharedUID follows the binding of a user. Sharing an account is allowed, but is usually a mistake.
+func warnOfSharedUID(ctx context.Context, a *cli.App, cl *client.Client, user string, uid uint32) {
+	if !cli.May(ctx, cl, "list-users") {
+		return
+	}
+	list, err := cl.Users(ctx)
+	if err != nil {
+		a.Warn("could not check whether others have UID %d: %s", uid, cli.Clean(err.Error()))
+		return
+	}
+	var others []string
+	for _, u := range list.Users {
+		if u.Name != user && u.HostAccount != nil && u.HostAccount.UID == uid {
+			others = append(others, u.Name)
+		}
+	}
+	if len(others) > 0 {
+		a.Warn("%s shares UID %d with %s, so their tasks can read and change each other's files", cli.Clean(user), uid, cli.Clean(strings.Join(others, ", ")))
+	}
 }

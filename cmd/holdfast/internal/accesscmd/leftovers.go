@@ -122,10 +122,30 @@ func (o owner) summarize(a *cli.App, l *client.Leftovers, stopped bool) error {
 	case all != "":
 		a.Note("%s leaves behind %s; to stop them, run %s", o, all, o.command("leftovers", "--stop"))
 	}
-	if len(l.Kept) > 0 {
-		a.Note("%s still owns %s; to pass them on, run %s", o, cli.CountKinds(l.KeptCounts), o.command("transfer", "--to OWNER"))
-	}
+	o.adviseOnKept(a, l)
 	return nil
+}
+
+// adviseOnKept offers a transfer only for what can change its owner.
+func (o owner) adviseOnKept(a *cli.App, l *client.Leftovers) {
+	listed, bound, movable := map[string]int{}, map[string]int{}, map[string]int{}
+	for _, item := range l.Kept {
+		listed[item.Kind]++
+		if item.HostAccount {
+			bound[item.Kind]++
+		}
+	}
+	for kind, count := range listed {
+		if bound[kind] < count {
+			movable[kind] = l.KeptCounts[kind] - bound[kind]
+		}
+	}
+	if len(movable) > 0 {
+		a.Note("%s still owns %s; to pass them on, run %s", o, cli.CountKinds(movable), o.command("transfer", "--to OWNER"))
+	}
+	if len(bound) > 0 {
+		a.Note("nobody can take over the work with a host account (%s): delete it, and have its successor submit it again", cli.CountKinds(bound))
+	}
 }
 
 // remaining returns all that the owner has in the caller's sight, or nil. It is for a command

@@ -94,6 +94,9 @@ func userChangeCmd(a *cli.App, verb, short string, build func() (client.UserUpda
 				if err == nil {
 					err = a.Emit(u, func() { printUsers(a, *u) })
 				}
+				if err == nil && update.HostAccount != nil {
+					warnOfSharedUID(c.Context(), a, cl, u.Name, update.HostAccount.UID)
+				}
 				if err == nil && mayReduceRights(update) {
 					noteRemaining(c.Context(), a, cl, owner{kind: "user", name: u.Name})
 				}

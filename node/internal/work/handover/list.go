@@ -3,6 +3,7 @@ package handover
 import (
 	"cmp"
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -63,7 +64,15 @@ func newReport(namespace string) *report {
 }
 
 func show(o fsm.Owned) client.Leftover {
-	return client.Leftover{Kind: string(o.Kind), ID: o.ID, Name: o.Name, Namespace: o.Namespace, Owner: cmp.Or(o.Issuer, o.Owner), Personal: o.Personal}
+	return client.Leftover{
+		Kind: string(o.Kind), ID: o.ID, Name: o.Name, Namespace: o.Namespace, Owner: cmp.Or(o.Issuer, o.Owner), Personal: o.Personal,
+		HostAccount: usesHostAccount(o),
+	}
+}
+
+func usesHostAccount(o fsm.Owned) bool {
+	mayHaveAccount := o.Mentions("user:") || o.Mentions("local:") // as its fsm.RunAs would
+	return mayHaveAccount && slices.ContainsFunc(o.Specs(), func(spec *fsm.Spec) bool { return spec.RunAs != nil })
 }
 
 // add lists an entry, with the error of what was done to it. Failures are listed before space runs out.
