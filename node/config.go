@@ -89,6 +89,8 @@ type SandboxConfig struct {
 	AccountHomes []string `yaml:"account_homes" doc:"Likewise, the trees in which they may mount their own home"`
 	AccountUIDs  []string `yaml:"account_uids" doc:"Up to four ranges of user IDs that such an account may have, as in 1000-59999"`
 	AccountGIDs  []string `yaml:"account_gids" doc:"Likewise for its groups"`
+
+	AccountCheckGroups bool `yaml:"account_check_groups" doc:"Each attempt loses the bound groups that this host no longer gives its account"`
 	// LocalAccount is the host account of those who use the node's socket. It is for a cluster of one node.
 	LocalAccount        *client.HostAccount `yaml:"-" json:"-"`
 	Devices             []string            `yaml:"devices" doc:"GPUs and other devices that tasks may have; see docs/run/devices.md#offer-devices"`
@@ -301,6 +303,12 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	} {
 		if v, ok := lookup(name); ok {
 			*list = strings.FieldsFunc(v, func(r rune) bool { return r == ',' })
+		}
+	}
+	if v, ok := lookup("HOLDFAST_SANDBOX_ACCOUNT_CHECK_GROUPS"); ok {
+		var err error
+		if c.Sandbox.AccountCheckGroups, err = strconv.ParseBool(v); err != nil {
+			errs = append(errs, fmt.Errorf("HOLDFAST_SANDBOX_ACCOUNT_CHECK_GROUPS is %.20q, want 1 or 0", v))
 		}
 	}
 	if v, ok := lookup("HOLDFAST_SANDBOX_DEVICES"); ok {

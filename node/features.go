@@ -23,6 +23,7 @@ import (
 	"holdfast/node/internal/monitors/nodeload"
 	"holdfast/node/internal/security/alerts"
 	"holdfast/node/internal/security/events"
+	"holdfast/node/internal/security/hostgroups"
 	"holdfast/node/internal/security/identity"
 	"holdfast/node/internal/security/keyring"
 	"holdfast/node/internal/security/notify"
@@ -69,6 +70,8 @@ var features = []feature.Feature{
 	attempt.Methods,       // what the hooks below ask of a server
 	attempt.Statuses,      // and what a server asks about their attempts
 	hostmounts.Feature,    // probes the file systems that tasks mount
+	hostmounts.Submounts,  // and those below them
+	hostgroups.Feature,    // compares bound groups with the host's
 	blobs.Feature,         // stores for images, jobs, workspaces and backups
 	archive.Feature,       // keeps finished tasks in blobs
 	images.Feature,        // pulls with secrets, and keeps imports as blobs
@@ -112,6 +115,8 @@ var attemptHooks = []attempt.Hook{
 	batch.Hook,                        // offers the working directory of a running sandbox
 	images.Hook,                       // early: an image only gives defaults
 	owners.AccountHook,                // replaces an image's HOME
+	hostgroups.Hook,                   // takes groups from that account
+	hostmounts.SubmountHook,           // and names the file systems that it must not touch
 	volumes.Hook,                      // finishes after the outputs, which decide on success
 	workdir.Hook(workcopy.ShareInput), // the working directory, with the inputs
 	workspace.TaskHook,                // likewise, for a task that starts from a save

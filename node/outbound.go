@@ -17,6 +17,8 @@ func (n *Node) buildHost() (err error) {
 		return err
 	}
 	n.features.Outcomes = n.outcomes
+	n.features.OffersAccounts = len(n.cfg.Sandbox.AccountUIDs) > 0
+	n.features.CheckAccountGroups = n.cfg.Sandbox.AccountCheckGroups
 	n.features.Disk = n.disk
 	n.features.Devices = n.devices
 	n.features.CredentialHelpers = n.cfg.CredentialHelpers

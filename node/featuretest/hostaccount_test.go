@@ -90,6 +90,7 @@ func TestHostAccount(t *testing.T) {
 	t.Run("is closed to others", lab.testOthers)
 	t.Run("guards distant inputs", lab.testDistantInputs)
 	t.Run("is closed to an owner who has lost it", lab.testLostAccess)
+	t.Run("preempts nothing for a leaver", lab.testLeaverPreemptsNothing)
 	t.Run("follows its binding", lab.testChanges)
 }
 

@@ -41,6 +41,8 @@ type Host struct {
 
 	// LocalAccount is the host account of those who use the node's socket, or nil.
 	LocalAccount *fsm.HostAccount
+	// OffersAccounts and CheckAccountGroups say whether sandbox.account_uids and account_check_groups are set.
+	OffersAccounts, CheckAccountGroups bool
 
 	// Outcomes takes the results of background work and of calls to outside services.
 	Outcomes *outcome.Tracker

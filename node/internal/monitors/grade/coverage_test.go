@@ -18,6 +18,7 @@ var accounted = map[string]string{
 	"check lifetimes":                             "sessions.access_token_ttl sessions.idle_timeout sessions.lifetime",
 	"checks lockout, admin-mfa and cors":          "login.lockout_threshold mfa.required_roles http.cors_origins",
 	"checks backup and content-backup":            "backup.interval backup.content",
+	"check leavers":                               "sandbox.account_check_groups",
 	"check previews":                              "previews.domain previews.embed_origins",
 	"no valid value is over a week":               "previews.max_share",
 	"check runtime":                               "sandbox.gvisor",

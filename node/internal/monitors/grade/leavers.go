@@ -7,6 +7,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/pipeline"
+	"holdfast/node/internal/security/hostgroups"
 	"holdfast/node/internal/security/identity"
 	"holdfast/node/internal/security/owners"
 )
@@ -17,6 +18,10 @@ func checkLeavers(p *probe) string {
 	requireOr("holdfast user leftovers NAME  # then revoke each, or rotate it and run: holdfast user transfer NAME --kind token --to user:OTHER",
 		len(keys) == 0, "%s", some(keys, "; "))
 	requireOr("holdfast user leftovers  # then transfer or stop that work", len(work) == 0, "%s", some(work, "; "))
+	for _, problem := range must(p.asAdmin().Cluster(p.ctx)).Problems {
+		requireOr("holdfast user update NAME --host-account NAME  # or set sandbox.account_check_groups on the nodes",
+			problem.Code != hostgroups.Stale.Code, "%s", problem.Summary)
+	}
 	return "no key or invitation gives more than the person behind it holds, and no work runs for an owner who has lost the right to it"
 }
 

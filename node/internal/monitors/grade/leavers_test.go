@@ -1,6 +1,7 @@
 package grade_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -8,6 +9,8 @@ import (
 	"holdfast/chaos/suite"
 	"holdfast/client"
 	"holdfast/node/internal/monitors/grade"
+	"holdfast/node/internal/security/hostgroups"
+	"holdfast/node/nodetest"
 )
 
 // issuer returns the client of a new admin user.
@@ -61,4 +64,13 @@ func TestGradeFindsWhatOutlivesItsOwnersRights(t *testing.T) {
 	expect(client.CheckFailed, "task default/"+task.ID)
 	must(c.Admin.Cancel(ctx, task.ID))
 	expect(client.CheckPassed)
+
+	c.host.Outcomes.Report(hostgroups.Stale, "user:ada in group 4100", errors.New("not a member"))
+	nodetest.Eventually(t, func() error { // the status keeps the servers' reports for a moment
+		if got := run("leavers", grade.Weakness{}); got.Status != client.CheckFailed {
+			return errors.New(got.Evidence)
+		}
+		return nil
+	})
+	expect(client.CheckFailed, "user:ada in group 4100")
 }

@@ -61,6 +61,7 @@ type facts struct {
 	nodes      []node // registered, not removed, by name
 	exits      map[string]failure
 	losses     []failure
+	restarts   []failure
 	tenants    tenantFacts
 	queued     []*fsm.Shape
 	poolWaits  []poolWait
@@ -115,6 +116,7 @@ func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *fac
 	f.nodes = nodesOf(s.host.State)
 	f.exits = s.exitsOf(f.nodes)
 	f.losses = lossesOf(s.host.State, f.clock.Time)
+	f.restarts = restartsOf(s.host.State, f.clock.Time)
 	f.queued, f.poolWaits = queuedWork(s.host.State)
 	status.Tolerates = f.tolerance()
 	return f

@@ -46,6 +46,7 @@ var checks = []check{
 	{"files_under_replicated", client.SeverityWarning, filesUnderReplicated},
 	{"disk_low", client.SeverityWarning, diskLow},
 	{losingAttempts.Code, client.SeverityWarning, attemptsLost},
+	{restartingJobs.Code, client.SeverityWarning, jobsRestarted},
 	{failingTasks.Code, client.SeverityWarning, nodeFailsTasks},
 	{failingUnits.Code, client.SeverityWarning, deviceFailsTasks},
 	{stoppingSlowly.Code, client.SeverityWarning, tasksStopping},

@@ -105,6 +105,8 @@ var faults = map[string]struct {
 		small := pools.Pool{Name: "spot", Record: fsm.PoolRecord{Name: "spot"}}
 		f.poolWaits = append(f.poolWaits, poolWait{small, &fsm.Shape{Abilities: []string{"hidden"}}, anHourAgo})
 	}, "pool spot are too small"},
+	"jobs_restarted": {func(f *facts) { f.restarts = []failure{{failed(&restartingJobs, "hidden/j1", "")[0], "w"}} }, "--default-lost-after"},
+
 	"attempts_lost": {func(f *facts) { f.losses = []failure{{failed(&losingAttempts, "hidden/t1", "hidden")[0], "w"}} }, "cordon w"},
 	"device_fails_tasks": {func(f *facts) {
 		f.tenants.suspectUnits = []failure{{failed(&failingUnits, "gpu=/dev/hidden", "hidden")[0], "w"}}

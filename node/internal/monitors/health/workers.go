@@ -11,6 +11,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/lib/outcome"
+	"holdfast/node/internal/security/hostgroups"
 	"holdfast/node/rpc"
 )
 
@@ -60,6 +61,7 @@ func (s *Service) receiveFailures(_ context.Context, peer string, body []byte) (
 	if err := rpc.Decode(body, &failures); err != nil {
 		return nil, rpc.Errorf(rpc.CodeInvalid, "failures of node %s: %v", peer, err)
 	}
+	failures = slices.DeleteFunc(failures, func(f outcome.Failure) bool { return hostgroups.Corrected(s.host, f) })
 	sender, _ := s.host.State.Node(fsm.NodeID(peer))
 	s.workers.put(peer, workerReport{Name: cmp.Or(sender.Name, peer), Failures: failures, at: time.Now()})
 	return nil, nil

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
@@ -71,8 +70,7 @@ var AccountHook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) err
 		return err
 	}
 	if verdict.Refusal != "" {
-		text := verdict.Refusal + "; an admin can undo that, or cancel this work"
-		return &attempt.Outage{WaitReason: client.WaitReason{Code: client.WaitOwner, Text: text}}
+		return &attempt.Outage{WaitReason: accountWaitReason(verdict.Refusal)}
 	}
 	account := &sandbox.HostAccount{Name: as.Account.Name, UID: as.Account.UID, Home: as.Account.Home}
 	for _, g := range append([]fsm.HostGroup{as.Account.Group}, verdict.Groups...) {

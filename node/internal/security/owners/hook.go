@@ -16,6 +16,7 @@ import (
 )
 
 // Feature keeps new values of secrets from the work of those who have lost the right to them.
+// It also tells the scheduler which work would only wait for its owner.
 var Feature = feature.Define(func(h *feature.Host) (struct{}, error) {
 	secrets.Feature.Of(h).Guard = func(ctx context.Context, view fsm.View, task *attempt.Task) error {
 		why := withheld(view, NewRights(h), task)
@@ -24,15 +25,16 @@ var Feature = feature.Define(func(h *feature.Host) (struct{}, error) {
 		}
 		reportWaiting(h, task, why)
 		// The server postpones the attempt itself, because an older worker would not.
-		return task.Postpone(ctx, h, waitReason(why))
+		return task.Postpone(ctx, h, waitReason(why, &task.Spec))
 	}
+	h.Leader.Loop.Barred = func(task *fsm.TaskView) bool { return barred(h, task) }
 	return struct{}{}, nil
 })
 
 var waitingForOwner = outcome.Define(outcome.Activity{
 	Code:          "owner_lost_right",
 	Summary:       "Tasks or workspaces wait, because {nodes} found that their owners{subjects} have lost the right to a secret, a mount or a host account.",
-	Next:          "Run 'holdfast user leftovers' to list that work, then transfer or stop it.",
+	Next:          "Run 'holdfast user leftovers' to list that work, then stop it. Work without a host account can also be transferred.",
 	AboutSubjects: true,
 	Expiry:        time.Minute, // exceeds the pause between two attempts
 })
@@ -41,7 +43,14 @@ func reportWaiting(h *feature.Host, task *attempt.Task, why string) {
 	h.Outcomes.Report(waitingForOwner, task.Owner, errors.New(why))
 }
 
-func waitReason(why string) client.WaitReason {
+func accountWaitReason(why string) client.WaitReason {
+	return client.WaitReason{Code: client.WaitOwner, Text: why + "; an admin can undo that, or cancel this work"}
+}
+
+func waitReason(why string, spec *fsm.Spec) client.WaitReason {
+	if spec.RunAs != nil { // it cannot be transferred
+		return accountWaitReason(why)
+	}
 	return client.WaitReason{Code: client.WaitOwner, Text: why + "; an admin can transfer or stop this work"}
 }
 
@@ -72,13 +81,19 @@ func admittedAt(view fsm.View, task *attempt.Task) int64 {
 	return task.SubmittedAt
 }
 
-// obstacle says what a task must wait for before anything is prepared for it, or returns "".
-var obstacle = attempt.DefineMethod("owner", func(_ context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (string, error) {
+// lostRight names a secret, mount or key that a task needs and its owner has lost, or returns "".
+func lostRight(h *feature.Host, task *attempt.Task) string {
 	rights := NewRights(h)
 	why := withheld(h.State.View(), rights, task)
 	if why == "" && h.Grants.HasOwnRules() {
 		why = rights.Of(task.Owner, task.Namespace()).ForbidsStart(&task.Spec)
 	}
+	return why
+}
+
+// obstacle says what a task must wait for before anything is prepared for it, or returns "".
+var obstacle = attempt.DefineMethod("owner", func(_ context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (string, error) {
+	why := lostRight(h, task)
 	if why != "" {
 		reportWaiting(h, task, why)
 	}
@@ -103,7 +118,7 @@ var Hook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) error {
 	if err != nil || why == "" {
 		return err
 	}
-	return &attempt.Outage{WaitReason: waitReason(why)}
+	return &attempt.Outage{WaitReason: waitReason(why, a.Spec)}
 }
 
 // ForbidsCredential reports whether a rule forbids a running task's owner a credential of the proxy.

@@ -6,6 +6,6 @@
 // are postponed, running ones say what they wait for, and the cluster's status names it.
 //
 // At most one probe is in flight for each mount of the host, whatever paths the tasks name,
-// and at most maxProbes in all. A stuck one outlives the node. Each running attempt with
+// and at most maxProbes in each of the two Probers. A stuck one outlives the node. Each running attempt with
 // mounts has a goroutine. The lock is a leaf, and is not held during a probe.
 package hostmounts

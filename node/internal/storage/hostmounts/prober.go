@@ -25,7 +25,7 @@ const (
 // Responding has a mount point as its subject.
 var Responding = outcome.Define(outcome.Activity{
 	Code:    "mount_hung",
-	Summary: "A file system that tasks mount{subjects} does not respond on {nodes}. Those tasks wait.",
+	Summary: "A file system that tasks mount{subjects} does not respond on {nodes}. Those tasks wait, or start without it if it only lies below their mounts.",
 	Next:    "Bring its file server or FUSE process back, or unmount it with 'umount -f' or 'umount -l' and mount it again. The tasks then go on.",
 })
 
@@ -35,6 +35,8 @@ var errHung = errors.New("does not respond")
 type mount struct {
 	id    int
 	point string
+
+	automount bool // a probe would trigger it
 }
 
 // Prober finds out whether file systems respond.
@@ -77,7 +79,7 @@ func touch(path string) {
 func hostMounts() (mounts []mount) {
 	infos, _ := procfs.GetMounts()
 	for _, info := range infos {
-		mounts = append(mounts, mount{info.MountID, cgroup.Unescape(info.MountPoint)})
+		mounts = append(mounts, mount{info.MountID, cgroup.Unescape(info.MountPoint), info.FSType == "autofs"})
 	}
 	return mounts
 }

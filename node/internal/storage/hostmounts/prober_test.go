@@ -13,7 +13,7 @@ import (
 )
 
 func TestMountOf(t *testing.T) {
-	mounts := []mount{{1, "/"}, {2, "/mnt/lab"}, {3, "/mnt/lab/deep"}, {4, "/mnt/lab"}}
+	mounts := []mount{{id: 1, point: "/"}, {id: 2, point: "/mnt/lab"}, {id: 3, point: "/mnt/lab/deep"}, {id: 4, point: "/mnt/lab"}}
 	for path, want := range map[string]int{"/srv": 1, "/mnt/laboratory": 1, "/mnt/lab": 4, "/mnt/lab/x": 4, "/mnt/lab/deep/x": 3} {
 		if got := mountOf(path, mounts); got.id != want {
 			t.Errorf("%s is on %+v, want %d", path, got, want)
@@ -33,13 +33,13 @@ func TestHungMountHoldsOneThreadAndNothingElse(t *testing.T) {
 				<-back
 			}
 		}
-		lab, began := mount{2, "/lab"}, time.Now()
+		lab, began := mount{id: 2, point: "/lab"}, time.Now()
 		for i := range 100 {
 			if err := p.check(t.Context(), lab, fmt.Sprint("/lab/", i)); !errors.Is(err, errHung) {
 				t.Fatalf("path %d: %v", i, err)
 			}
 		}
-		if err := p.check(t.Context(), mount{1, "/"}, "/srv"); err != nil {
+		if err := p.check(t.Context(), mount{id: 1, point: "/"}, "/srv"); err != nil {
 			t.Errorf("another mount: %v", err)
 		}
 		if took := time.Since(began); stuck.Load() != 1 || took != hungAfter {
@@ -68,7 +68,7 @@ func TestStuckProbesAreBounded(t *testing.T) {
 			<-back
 		}
 		for id := range 2 * maxProbes {
-			if err := p.check(t.Context(), mount{id, "/lab"}, "/lab"); !errors.Is(err, errHung) {
+			if err := p.check(t.Context(), mount{id: id, point: "/lab"}, "/lab"); !errors.Is(err, errHung) {
 				t.Fatalf("mount %d: %v", id, err)
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/lib/display"
+	"holdfast/node/internal/security/owners"
 	"holdfast/node/internal/storage/blobs"
 	"holdfast/node/internal/storage/workdir"
 	"holdfast/node/internal/work/workspace"
@@ -28,6 +29,9 @@ func Reason(h *feature.Host, task *fsm.TaskView, status attempt.Status) *client.
 	case task.State == fsm.Queued:
 		why := whyQueued(h, task)
 		if why.Is(client.WaitTurn, client.WaitCapacity, client.WaitQuota) {
+			if barred := owners.WhyBarred(h, task); barred != nil {
+				return barred
+			}
 			addPlace(h, task, why)
 		}
 		return why

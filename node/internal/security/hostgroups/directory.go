@@ -1,0 +1,71 @@
+package hostgroups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strconv"
+	"strings"
+	"time"
+
+	"holdfast/node/internal/framework/attempt"
+)
+
+// getentNotFound is getent's exit code for a missing entry. An unreachable directory service may give it too.
+const getentNotFound = 2
+
+var errUnknown = errors.New("the host does not know it, or its directory service is down")
+
+// ask runs getent or id, because a static program cannot use LDAP or SSSD itself.
+func ask(ctx context.Context, program string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, attempt.OutageGrace)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.WaitDelay = time.Second
+	out, err := cmd.Output()
+	switch {
+	case err == nil:
+		return string(out), nil
+	case ctx.Err() != nil:
+		return "", errors.New("the host's directory service does not respond")
+	case program == "getent" && cmd.ProcessState.ExitCode() == getentNotFound:
+		return "", errUnknown
+	}
+	return "", fmt.Errorf("%s: %w", program, err)
+}
+
+// loginName returns the host's name for a user ID. Of several, it prefers the bound one.
+func loginName(ctx context.Context, bound string, uid uint32) (string, error) {
+	for _, key := range []string{bound, fmt.Sprint(uid)} {
+		entry, err := ask(ctx, "getent", "passwd", "--", key)
+		if err != nil && !errors.Is(err, errUnknown) {
+			return "", err
+		}
+		if fields := strings.Split(entry, ":"); len(fields) > 2 && fields[2] == fmt.Sprint(uid) {
+			return fields[0], nil
+		}
+	}
+	return "", errUnknown
+}
+
+// groupsOf returns the groups that a login on this host would get.
+func groupsOf(ctx context.Context, bound string, uid uint32) (map[uint32]bool, error) {
+	name, err := loginName(ctx, bound, uid)
+	if err != nil {
+		return nil, err
+	}
+	list, err := ask(ctx, "id", "-G", "--", name)
+	if err != nil {
+		return nil, err
+	}
+	groups := map[uint32]bool{}
+	for number := range strings.FieldsSeq(list) {
+		id, err := strconv.ParseUint(number, 10, 32)
+		if err != nil {
+			return nil, fmt.Errorf("id: %w", err)
+		}
+		groups[uint32(id)] = true
+	}
+	return groups, nil
+}

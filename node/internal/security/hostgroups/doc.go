@@ -1,0 +1,8 @@
+// Package hostgroups compares the groups of a bound host account with those that a node's host gives it.
+//
+// With sandbox.account_check_groups, each attempt waits for a lookup and loses the other groups.
+// Without it, one goroutine looks accounts up in the background, and reports the bindings that
+// are out of date. A server knows all bindings, and a worker those whose tasks it has run.
+//
+// At most one lookup is in flight for an account. The lock is a leaf, and is not held during one.
+package hostgroups
