@@ -16,7 +16,7 @@ const defaultNamed = time.Minute
 var (
 	// notices tell of something that has happened, and are meant to outlast their cause.
 	// The last two follow a jump of most clocks, which only an admin can undo.
-	notices = []string{"workspace_evicted", "workspace_rolled_back", "time_wrong", "deletions_held"}
+	notices = []string{"jobs_restarted", "workspace_evicted", "workspace_rolled_back", "time_wrong", "deletions_held"}
 	// outsideFaults are between the clients and the cluster, which cannot know of them.
 	outsideFaults = []string{"cut-clients", "client-twice", "client-deaf", "herd"}
 	// causes are the faults that the status must always name, and by which problems.

@@ -70,6 +70,7 @@ type runner struct {
 	counters *workload.Counters    // likewise
 	files    *fileload.Load        // likewise
 	sweep    *workload.Sweep       // likewise
+	appends  *workload.Appenders   // likewise
 	devices  *workload.DeviceTasks // likewise
 	hist     *history.Writer
 	meta     *history.Run
@@ -215,6 +216,9 @@ func (r *runner) cluster(ctx context.Context) error {
 	if r.counters != nil {
 		defer r.counters.Close()
 	}
+	if r.appends != nil {
+		defer r.appends.Close()
+	}
 	if r.sweep != nil {
 		defer r.sweep.Close()
 	}
@@ -272,6 +276,9 @@ func (r *runner) phases(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return nil
 	}
+	if r.appends != nil {
+		_ = r.appends.Finish() // Verify tries again, and reports an error
+	}
 	r.tell("phase", "", "all is healed: watch for %s", r.scn.Steady.After)
 	if err := r.steady(ctx, r.scn.Bounds.Recover.D()); err != nil && ctx.Err() == nil {
 		r.tap.Count(func(t *scenario.Tally) { t.Unsteady = err.Error() })
@@ -327,6 +334,9 @@ func (r *runner) settle(ctx context.Context) {
 	if r.files != nil {
 		r.verifyFiles(ctx)
 	}
+	if r.appends != nil {
+		r.verifyAppenders(ctx)
+	}
 	if r.sweep != nil {
 		r.verifySweep(ctx)
 	}
@@ -361,7 +371,7 @@ func (r *runner) loaded(ctx context.Context) error {
 		Writer: r.hist, Seed: r.opt.Seed, Clients: w.Clients, Rate: w.Rate, Mix: w.Mix, Tasks: w.Tasks,
 		ProbeEvery: w.Prober.Every.D(), ProbeTimeout: w.Prober.Timeout.D(),
 	}
-	if w.Users > 0 || w.Counters > 0 || w.Devices > 0 || w.Preemptible > 0 {
+	if w.Users > 0 || w.Counters > 0 || w.Devices > 0 || w.Preemptible > 0 || w.Appenders > 0 {
 		cfg.ExtraRest = 8 * time.Second // their last checks run tasks
 	}
 	if err := r.field.reach(&cfg); err != nil {
@@ -374,6 +384,9 @@ func (r *runner) loaded(ctx context.Context) error {
 		return err
 	}
 	if err := r.createCounters(ctx, cfg); err != nil {
+		return err
+	}
+	if err := r.startAppenders(ctx, cfg); err != nil {
 		return err
 	}
 	if err := r.createSweep(ctx, cfg); err != nil {

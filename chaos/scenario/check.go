@@ -103,6 +103,7 @@ func (s *Scenario) problem() (string, error) {
 		{"workload.clients", s.Workload.Clients < 1 || s.Workload.Clients > maxClients, fmt.Sprintf("from 1 to %d", maxClients)},
 		{"workload.counters", s.Workload.Counters < 0 || s.Workload.Counters > 16, "from 0 to 16"},
 		{"workload.preemptible", s.Workload.Preemptible < 0 || s.Workload.Preemptible > 1000, "from 0 to 1000"},
+		{"workload.appenders", s.Workload.Appenders < 0 || s.Workload.Appenders > 64, "from 0 to 64"},
 		{"workload.devices", s.Workload.Devices < 0 || s.Workload.Devices > 1000, "from 0 to 1000"},
 		{"workload.users", s.Workload.Users < 0 || s.Workload.Users > 16, "from 0 to 16"},
 		{"workload.rate", s.Workload.Rate < 0.1 || s.Workload.Rate > 1e6, "from 0.1 to 1000000 operations per second"},

@@ -65,6 +65,8 @@ type Workload struct {
 	Files    Files `yaml:"files,omitempty" json:"files,omitzero"`
 	// Devices is a number of tasks that compete for stand-ins for GPUs; live only.
 	Devices int `yaml:"devices,omitempty" json:"devices,omitempty"`
+	// Appenders is a number of jobs that append to a shared directory; live only.
+	Appenders int `yaml:"appenders,omitempty" json:"appenders,omitempty"`
 	// Preemptible is a number of such tasks, which a stream of ordinary ones preempts; live only.
 	Preemptible int `yaml:"preemptible,omitempty" json:"preemptible,omitempty"`
 }
