@@ -118,10 +118,10 @@ var fileOperations = []struct {
 	{`chgrp 4900 new`, false},
 	{`ls closed/inner`, false},
 	{`touch reference/new`, false},
-	{`setpriv --reuid 4002 true`, false},
-	{`setpriv --regid 4900 --keep-groups true`, false},
-	{`setpriv --groups 4900 true`, false},
-	{`setpriv --clear-groups true`, false},
+	{`perl -e '$> = 4001; exit($> != 4001)'`, true},
+	{`perl -e '$> = 4002; exit($> != 4002)'`, false},
+	{`perl -e '$( = 4900; exit($( != 4900)'`, false},
+	{`perl -e '$) = "4001 4900"; exit($) !~ /4900/)'`, false},
 }
 
 // guards P7
@@ -253,17 +253,28 @@ func TestSubmountsThatAreLeftOut(t *testing.T) {
 		}
 		expect(t, top, `grep -c ' /p[ /]' /proc/self/mountinfo`, fmt.Sprintln(maxAccountMounts), "mount it by itself) and 1 more")
 	})
-	t.Run("automounts", func(t *testing.T) {
-		top := diskDir(t)
-		requests, kernel, err := os.Pipe()
-		mustDo(t, err)
-		defer closeFiles([]*os.File{requests, kernel})
-		mountAt(t, "map", top+"/sub", "autofs", 0, fmt.Sprintf("fd=%d,minproto=5,maxproto=5,indirect", kernel.Fd()))
-		mustDo(t, os.Mkdir(top+"/sub/idle", 0o755), os.Mkdir(top+"/sub/active", 0o755))
-		mountAt(t, "tmpfs", top+"/sub/active", "tmpfs", 0, "")
-		expect(t, top, look+`; touch /p/sub/active/result`, "active\nrefused\n", "idle automounts")
-		if got := ownerOnHost(t, top+"/sub/active/result"); got != a.user() {
-			t.Errorf("the file belongs to %v", got)
-		}
-	})
+}
+
+func TestOnlyActiveAutomountsAreIncluded(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2) // that machine's kernel has autofs
+	if repeatedWithPrivateMounts(t) {
+		return
+	}
+	r := accountRuntime(t)
+	a, _ := accountWithHome(t)
+	top := diskDir(t)
+	requests, kernel, err := os.Pipe()
+	mustDo(t, err)
+	defer closeFiles([]*os.File{requests, kernel})
+	mountAt(t, "map", top+"/sub", "autofs", 0, fmt.Sprintf("fd=%d,minproto=5,maxproto=5,indirect", kernel.Fd()))
+	mustDo(t, os.Mkdir(top+"/sub/idle", 0o755), os.Mkdir(top+"/sub/active", 0o755))
+	mountAt(t, "tmpfs", top+"/sub/active", "tmpfs", 0, "")
+	spec := shell(`ls -A /p/sub; touch /p/sub/result || echo refused; touch /p/sub/active/result`)
+	spec.Account, spec.Mounts = a, []Mount{{Source: top, Target: "/p", Writable: true}}
+	if o := runSpec(t, r, spec); o.stdout != "active\nrefused\n" || !strings.Contains(o.Message, "idle automounts") {
+		t.Errorf("%s", o)
+	}
+	if got := ownerOnHost(t, top+"/sub/active/result"); got != a.user() {
+		t.Errorf("the file belongs to %v", got)
+	}
 }
