@@ -7,7 +7,7 @@ type HostAccount struct {
 	UID    uint32      `json:"uid" doc:"From 1 to 2147483647"`
 	GID    uint32      `json:"gid" doc:"The primary group, from 1 to 2147483647"`
 	Group  string      `json:"group,omitempty" maxLength:"64" doc:"The name of the primary group"`
-	Groups []HostGroup `json:"groups,omitempty" maxItems:"32" doc:"Supplementary groups"`
+	Groups []HostGroup `json:"groups,omitempty" maxItems:"256" doc:"Supplementary groups"`
 	Home   string      `json:"home" maxLength:"512" doc:"The home directory, as an absolute path without symbolic links"`
 }
 

@@ -91,6 +91,9 @@ func (c *PutUser) validate() error {
 }
 
 func (c *PutUser) featureLevel() uint32 {
+	if a := c.User.HostAccount; a != nil && len(a.Groups) > MaxHostGroups {
+		return ManyGroupsLevel
+	}
 	if c.User.HostAccount != nil {
 		return HostAccountLevel
 	}

@@ -279,3 +279,10 @@ const (
 )
 
 // Level 12, which no release has shipped.
+
+// ManyGroupsLevel is the feature level from which a host account can have more than MaxHostGroups.
+const ManyGroupsLevel = 12
+
+// KeepRevokedLevel is the feature level from which a portable snapshot names its cluster, and every
+// leader honours RestoreOptions.KeepRevoked.
+const KeepRevokedLevel = 12

@@ -9,7 +9,9 @@ import (
 )
 
 const (
-	// MaxHostGroups leaves half of a shape's needs for its mounts.
+	// MaxAccountGroups bounds an account's supplementary groups.
+	MaxAccountGroups = 256
+	// MaxHostGroups does so below ManyGroupsLevel. It leaves half of a shape's needs for its mounts.
 	MaxHostGroups = 32
 
 	maxHostID        = 1<<31 - 1 // many programs read an ID as a signed number
@@ -51,8 +53,8 @@ func (a *HostAccount) Validate() error {
 		return fmt.Errorf("the home %.70q is not a clean absolute path below /", a.Home)
 	case len(a.Home) > maxHomeBytes || strings.ContainsFunc(a.Home, endsField):
 		return fmt.Errorf("the home must have at most %d bytes, and no colon or control character", maxHomeBytes)
-	case len(a.Groups) > MaxHostGroups:
-		return fmt.Errorf("too many groups: %d (max %d)", len(a.Groups), MaxHostGroups)
+	case len(a.Groups) > MaxAccountGroups:
+		return fmt.Errorf("too many groups: %d (max %d)", len(a.Groups), MaxAccountGroups)
 	}
 	seen := map[uint32]bool{}
 	for _, g := range a.AllGroups() {
@@ -86,8 +88,24 @@ func isHostName(name string) bool {
 // AllGroups returns the primary group, followed by the others.
 func (a *HostAccount) AllGroups() []HostGroup { return append([]HostGroup{a.Group}, a.Groups...) }
 
+// GroupNeeds returns what a node must offer for the account's groups. Beyond MaxHostGroups, several share a need.
+func (a *HostAccount) GroupNeeds() (needs []string) {
+	perNeed := 1
+	if len(a.Groups) > MaxHostGroups {
+		perNeed = MaxAccountGroups / MaxHostGroups
+	}
+	for groups := range slices.Chunk(a.AllGroups(), perNeed) {
+		var ids []string
+		for _, g := range groups {
+			ids = append(ids, fmt.Sprint(g.ID))
+		}
+		needs = append(needs, AccountGIDPrefix+strings.Join(ids, ","))
+	}
+	return needs
+}
+
 // The prefixes of what a node offers to tasks with a host account. The first two are followed by
-// a PathAbility, and the others by a range of IDs, or in a need by one ID.
+// a PathAbility, and the others by a range of IDs, or in a need by IDs with commas between them.
 const (
 	AccountPathPrefix = "account-"
 	AccountHomePrefix = "home-"
@@ -136,11 +154,7 @@ func (r IDRange) String() string {
 func meetsAccountNeed(abilities []string, need string) bool {
 	for _, prefix := range []string{AccountUIDPrefix, AccountGIDPrefix} {
 		if text, ok := strings.CutPrefix(need, prefix); ok {
-			id, err := ParseIDRange(text)
-			return err == nil && offers(abilities, prefix, func(offer string) bool {
-				offered, err := ParseIDRange(offer)
-				return err == nil && offered.Has(id.First)
-			})
+			return offersIDs(abilities, prefix, text)
 		}
 	}
 	for _, prefix := range []string{AccountPathPrefix, AccountHomePrefix} {
@@ -149,6 +163,20 @@ func meetsAccountNeed(abilities []string, need string) bool {
 		}
 	}
 	return false
+}
+
+func offersIDs(abilities []string, prefix, list string) bool {
+	for text := range strings.SplitSeq(list, ",") {
+		id, err := ParseIDRange(text)
+		covers := func(offer string) bool {
+			offered, err := ParseIDRange(offer)
+			return err == nil && offered.Has(id.First)
+		}
+		if err != nil || !offers(abilities, prefix, covers) {
+			return false
+		}
+	}
+	return true
 }
 
 func offers(abilities []string, prefix string, suffices func(offer string) bool) bool {

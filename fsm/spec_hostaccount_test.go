@@ -61,3 +61,32 @@ func TestHostAccountNeedsItsLevel(t *testing.T) {
 		t.Errorf("level %d, want %d", got, HostAccountLevel)
 	}
 }
+
+func TestEachOfManyGroupsIsNeeded(t *testing.T) {
+	const first = 2_000_000_000
+	a := HostAccount{Name: "ada", UID: 1, Group: HostGroup{ID: first}, Home: "/home/ada"}
+	for i := range uint32(MaxAccountGroups) {
+		a.Groups = append(a.Groups, HostGroup{ID: first + 1 + i})
+	}
+	needs := a.GroupNeeds()
+	if a.Validate() != nil || validateAbilities(needs) != nil || len(needs) > MaxHostGroups+1 {
+		t.Fatalf("%v, %v, %d needs", a.Validate(), validateAbilities(needs), len(needs))
+	}
+	for hole := uint32(first); hole <= first+MaxAccountGroups+1; hole++ {
+		offered := []string{AccountGIDPrefix + IDRange{1, hole - 1}.String(), AccountGIDPrefix + IDRange{hole + 1, maxHostID}.String()}
+		suits := true
+		for _, need := range needs {
+			suits = suits && Meets(offered, need)
+		}
+		if suits != (hole > first+MaxAccountGroups) {
+			t.Errorf("a node without group %d suits: %t", hole, suits)
+		}
+	}
+	if level := (&PutUser{User: User{HostAccount: &a}}).featureLevel(); level != ManyGroupsLevel {
+		t.Errorf("binding it needs level %d", level)
+	}
+	a.Groups = append(a.Groups, HostGroup{ID: 5})
+	if a.Validate() == nil {
+		t.Error("one more group was accepted")
+	}
+}

@@ -117,9 +117,7 @@ func treesOf(account *fsm.HostAccount, m fsm.Mount) []accountTree {
 // AccountNeeds returns what a node must offer to run a task as an account. Those for the IDs come first.
 func AccountNeeds(account *fsm.HostAccount, mounts []fsm.Mount) []string {
 	needs := []string{fmt.Sprint(fsm.AccountUIDPrefix, account.UID)}
-	for _, g := range account.AllGroups() {
-		needs = append(needs, fmt.Sprint(fsm.AccountGIDPrefix, g.ID))
-	}
+	needs = append(needs, account.GroupNeeds()...)
 	for _, m := range mounts {
 		for _, tree := range treesOf(account, m) {
 			prefix := fsm.AccountPathPrefix

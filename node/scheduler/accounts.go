@@ -9,6 +9,9 @@ import (
 
 // lackOfAbility says of some nodes that they lack an ability or need.
 func lackOfAbility(need string) string {
+	if groups, ok := strings.CutPrefix(need, fsm.AccountGIDPrefix); ok && strings.Contains(groups, ",") {
+		return "lack one of the groups " + groups + " in sandbox.account_gids"
+	}
 	for _, option := range []struct{ prefix, format string }{
 		{fsm.AccountUIDPrefix, "lack user %s in sandbox.account_uids"},
 		{fsm.AccountGIDPrefix, "lack group %s in sandbox.account_gids"},

@@ -37,6 +37,9 @@ func (s *Service) applyHostAccount(c *pipeline.Caller, a *account, req client.Us
 	if err := a.HostAccount.Validate(); err != nil {
 		return invalid("invalid host account: %v", err)
 	}
+	if len(a.HostAccount.Groups) > fsm.MaxHostGroups {
+		return s.host.State.RequireLevel(fsm.ManyGroupsLevel, "a host account with more than 32 groups").Err()
+	}
 	return nil
 }
 
