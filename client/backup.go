@@ -39,6 +39,9 @@ type StoredChunkList struct {
 type RestorePreview struct {
 	SavedAt time.Time       `json:"saved_at" doc:"The time of the snapshot's last write"`
 	Changes []RestoreChange `json:"changes"`
+
+	KeptRevoked    []RestoreChange `json:"kept_revoked,omitempty" doc:"What keep_revoked would remove from the snapshot"`
+	UnknownHistory bool            `json:"unknown_history,omitempty" doc:"The snapshot is not known to be this cluster's own, so access that was ended elsewhere would come back"`
 }
 
 // RestoreChange counts the things of one kind on which a restore has one effect.
@@ -46,11 +49,16 @@ type RestoreChange struct {
 	Kind   string   `json:"kind" doc:"Such as workspaces or users"`
 	Effect string   `json:"effect" enum:"removed,reverted,rerun,added" doc:"added: only the snapshot has it, so it may have been deleted or revoked since"`
 	Count  int      `json:"count"`
-	Names  []string `json:"names,omitempty" doc:"Of the first 100"`
+	Names  []string `json:"names,omitempty" doc:"Of the first 100, or 1,000 users, API tokens or role bindings"`
 }
 
 // PreviewRestore returns what SnapshotRestore would change, and changes nothing.
 func (c *Client) PreviewRestore(ctx context.Context, r io.ReadSeeker) (*RestorePreview, error) {
+	return c.PreviewRestoreWith(ctx, r, RestoreOptions{})
+}
+
+// PreviewRestoreWith is PreviewRestore for SnapshotRestoreWith.
+func (c *Client) PreviewRestoreWith(ctx context.Context, r io.ReadSeeker, o RestoreOptions) (*RestorePreview, error) {
 	var preview RestorePreview
 	return &preview, c.try(ctx, "preview a restore", func(ctx context.Context, addr string) error {
 		if _, err := r.Seek(0, io.SeekStart); err != nil {
@@ -59,7 +67,8 @@ func (c *Client) PreviewRestore(ctx context.Context, r io.ReadSeeker) (*RestoreP
 		body := &lentReader{r: r}
 		defer body.takeBack()
 		return c.exchange(ctx, addr, request{
-			method: http.MethodPost, path: "/v1/snapshot/preview", header: http.Header{"Content-Type": {"application/octet-stream"}}, body: body, length: -1,
+			method: http.MethodPost, path: "/v1/snapshot/preview", query: o.query(),
+			header: http.Header{"Content-Type": {"application/octet-stream"}}, body: body, length: -1,
 		}, &preview)
 	})
 }

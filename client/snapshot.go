@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -60,28 +61,40 @@ func (c *Client) SnapshotSave(ctx context.Context, w io.Writer) (Saved, error) {
 // effect for sure. An error of unknown outcome says so: look at the cluster's tasks
 // before you restore again.
 func (c *Client) SnapshotRestore(ctx context.Context, r io.ReadSeeker, opts ...CallOption) error {
+	_, err := c.SnapshotRestoreWith(ctx, r, RestoreOptions{}, opts...)
+	return err
+}
+
+// SnapshotRestoreWith is SnapshotRestore with options, and returns what came back. The
+// report is nil if it was lost on the way, or a server is older than 0.12.0.
+func (c *Client) SnapshotRestoreWith(ctx context.Context, r io.ReadSeeker, o RestoreOptions, opts ...CallOption) (*RestoreReport, error) {
 	h, err := writeHeader(opts)
 	if err != nil {
-		return fmt.Errorf("restore a snapshot: %w", err)
+		return nil, fmt.Errorf("restore a snapshot: %w", err)
 	}
 	h.Set("Content-Type", "application/octet-stream")
+	h.Set("Prefer", PreferReport)
 	size, err := r.Seek(0, io.SeekEnd)
 	if err != nil {
-		return fmt.Errorf("restore a snapshot: find its size: %w", err)
+		return nil, fmt.Errorf("restore a snapshot: find its size: %w", err)
 	}
 	if size == 0 {
-		return errors.New("restore a snapshot: it is empty")
+		return nil, errors.New("restore a snapshot: it is empty")
 	}
+	var report *RestoreReport
 	unknown := false
 	err = c.try(ctx, "restore a snapshot", func(ctx context.Context, addr string) error {
 		if _, err := r.Seek(0, io.SeekStart); err != nil {
 			return &permanentError{err}
 		}
 		body := &lentReader{r: r}
-		resp, err := c.open(ctx, addr, request{method: http.MethodPost, path: "/v1/snapshot", header: h, body: body, length: size})
+		resp, err := c.open(ctx, addr, request{method: http.MethodPost, path: "/v1/snapshot", query: o.query(), header: h, body: body, length: size})
 		sent := body.takeBack()
 		if err == nil {
-			_ = resp.Body.Close() // it has none
+			defer resp.Body.Close()
+			if json.NewDecoder(resp.Body).Decode(&report) != nil {
+				report = nil // the restore has succeeded all the same
+			}
 			return nil
 		}
 		if unknown = sent && !refused(err); unknown {
@@ -90,12 +103,12 @@ func (c *Client) SnapshotRestore(ctx context.Context, r io.ReadSeeker, opts ...C
 		return err
 	})
 	if unknown {
-		return fmt.Errorf("%w\nThe outcome is unknown: check the cluster's tasks before you restore again", err)
+		return nil, fmt.Errorf("%w\nThe outcome is unknown: check the cluster's tasks before you restore again", err)
 	}
 	if err == nil {
 		c.index.Store(0) // the restored log may be shorter
 	}
-	return err
+	return report, err
 }
 
 // refused tells whether a node said that a request had no effect.

@@ -15,6 +15,9 @@ type cluster struct {
 	Settings Settings `cbor:"4,keyasint"`
 	Level    uint32   `cbor:"5,keyasint"`
 	Policy   string   `cbor:"6,keyasint,omitempty"`
+
+	// Origin is set only in a portable snapshot, from KeepRevokedLevel on: the ID of the cluster that made it.
+	Origin string `cbor:"510,keyasint,omitempty"`
 }
 
 // applyInitCluster gives the cluster its identity, once.

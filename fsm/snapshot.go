@@ -150,6 +150,9 @@ func (snap *Snapshot) records(f *frameWriter, portable bool, lock, unlock func()
 	meta := snap.meta
 	if portable {
 		meta.Cluster = cluster{Settings: meta.Cluster.Settings, Level: meta.Cluster.Level, Policy: meta.Cluster.Policy}
+		if meta.Cluster.Level >= KeepRevokedLevel {
+			meta.Cluster.Origin = snap.meta.Cluster.ID
+		}
 	}
 	f.value(sectionMeta, meta)
 	if !portable {

@@ -30,18 +30,21 @@ func (t *task) makePortable(now int64) {
 // the workers have reported it. No task of the same ID ever gets the number of an
 // attempt that was made here. Remembered requests of neither side survive.
 func (s *State) MergePortable(r io.Reader, w io.Writer) error {
-	m, err := readSnapshot(r, s.limits, kindPortable)
+	_, err := s.MergePortableWith(r, w, RestoreOptions{})
+	return err
+}
+
+// MergePortableWith is MergePortable with options, and returns what the restore will change.
+func (s *State) MergePortableWith(r io.Reader, w io.Writer, o RestoreOptions) (RestoreOutcome, error) {
+	m, outcome, err := s.merge(r, o)
 	if err != nil {
-		return fmt.Errorf("restore portable snapshot: %w", err)
-	}
-	if err := s.graft(m); err != nil {
-		return fmt.Errorf("restore portable snapshot: %w", err)
+		return outcome, fmt.Errorf("restore portable snapshot: %w", err)
 	}
 	merged := &State{limits: s.limits, m: m}
 	snap := merged.Snapshot()
 	defer snap.Release()
 	_, err = snap.WriteTo(w)
-	return err
+	return outcome, err
 }
 
 // ReadPortable returns the state in a portable snapshot, to look things up in it.
@@ -68,8 +71,8 @@ const (
 	maxRestores     = 1 << 20 // the product of each is in range
 )
 
-// graft gives the machine this state's identity.
-func (s *State) graft(m *machine) error {
+// graft gives the machine this state's identity. It notes in the outcome what became of ended access.
+func (s *State) graft(m *machine, o RestoreOptions, outcome *RestoreOutcome) error {
 	if len(m.nodeOrder) > 0 || len(m.removed) > 0 || m.requests.high > 0 || m.cluster.ID != "" {
 		return errors.New("a portable snapshot has no nodes, requests or identity")
 	}
@@ -87,10 +90,14 @@ func (s *State) graft(m *machine) error {
 		return fmt.Errorf("the snapshot or this cluster has had %d restores, which is the bound", restores-1)
 	}
 	m.finishSeq = restores * restoreEnds
+	outcome.UnknownHistory = !m.wasSavedBy(own)
 	restored := m.cluster
 	m.cluster = own.cluster
 	m.cluster.Settings = restored.Settings
 	m.cluster.Policy = restored.Policy
+	if o.KeepRevoked {
+		outcome.KeptRevoked = m.dropEndedAccess(own.tables, outcome.UnknownHistory)
+	}
 	m.separateNamesakes(own.tables)
 	m.cluster.Policy = cmp.Or(own.cluster.Policy, m.cluster.Policy)
 	m.index = own.index

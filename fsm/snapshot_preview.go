@@ -22,6 +22,11 @@ const (
 // maxPreviewNames bounds the names of one RestoreChange.
 const maxPreviewNames = 100
 
+// maxAccessNames replaces it for the kinds that give access, each of which an admin has to review.
+const maxAccessNames = 1000
+
+var accessKinds = []string{"users", "API tokens", "role bindings"}
+
 // RestoreChange counts the things of one kind on which a restore has one effect.
 type RestoreChange struct {
 	Kind, Effect string
@@ -37,7 +42,12 @@ func (p *restorePreview) note(kind, effect, name string) {
 		i, *p = len(*p), append(*p, RestoreChange{Kind: kind, Effect: effect})
 	}
 	c := &(*p)[i]
-	if c.Count++; name != "" && len(c.Names) < maxPreviewNames {
+	c.Count++
+	limit := maxPreviewNames
+	if slices.Contains(accessKinds, kind) {
+		limit = maxAccessNames
+	}
+	if name != "" && len(c.Names) < limit {
 		c.Names = append(c.Names, name)
 	}
 }
@@ -45,15 +55,43 @@ func (p *restorePreview) note(kind, effect, name string) {
 // PreviewRestore returns what MergePortable would change, and when the snapshot
 // was taken. It compares the outcome of a real merge, so it covers every table.
 func (s *State) PreviewRestore(r io.Reader) (changes []RestoreChange, savedAt int64, err error) {
-	m, err := readSnapshot(r, s.limits, kindPortable)
-	var backup View
-	if err == nil {
-		savedAt, backup = m.now, m.tables
-		err = s.graft(m)
-	}
+	outcome, err := s.PreviewRestoreWith(r, RestoreOptions{})
+	return outcome.Changes, outcome.SavedAt, err
+}
+
+// RestoreOutcome is what a restore changes.
+type RestoreOutcome struct {
+	SavedAt     int64
+	Changes     []RestoreChange
+	KeptRevoked []RestoreChange // removed from the backup by RestoreOptions.KeepRevoked
+	// UnknownHistory means that the backup is not known to be this cluster's own.
+	UnknownHistory bool
+}
+
+// PreviewRestoreWith is PreviewRestore for MergePortableWith.
+func (s *State) PreviewRestoreWith(r io.Reader, o RestoreOptions) (RestoreOutcome, error) {
+	_, outcome, err := s.merge(r, o)
 	if err != nil {
-		return nil, 0, fmt.Errorf("read portable snapshot: %w", err)
+		return outcome, fmt.Errorf("read portable snapshot: %w", err)
 	}
+	return outcome, nil
+}
+
+// merge returns the state that restoring a portable snapshot gives.
+func (s *State) merge(r io.Reader, o RestoreOptions) (*machine, RestoreOutcome, error) {
+	m, err := readSnapshot(r, s.limits, kindPortable)
+	if err != nil {
+		return nil, RestoreOutcome{}, err
+	}
+	outcome, backup := RestoreOutcome{SavedAt: m.now}, m.tables
+	if err := s.graft(m, o, &outcome); err != nil {
+		return nil, RestoreOutcome{}, err
+	}
+	outcome.Changes = s.changesTo(m, backup)
+	return m, outcome, nil
+}
+
+func (s *State) changesTo(m *machine, backup View) []RestoreChange {
 	var p restorePreview
 	s.mu.RLock()
 	own, before := s.m.tables, s.m.cluster
@@ -77,7 +115,7 @@ func (s *State) PreviewRestore(r io.Reader) (changes []RestoreChange, savedAt in
 	slices.SortStableFunc(p, func(a, b RestoreChange) int {
 		return cmp.Compare(slices.Index(order, a.Effect), slices.Index(order, b.Effect))
 	})
-	return p, savedAt, nil
+	return p
 }
 
 // View returns the tables as the snapshot has them.

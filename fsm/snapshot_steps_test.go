@@ -166,7 +166,7 @@ func TestRestoreRefusesAnImpossibleBackup(t *testing.T) {
 	} {
 		backup := New(Limits{}).m
 		damage(backup)
-		if err := newRigAt(t, FeatureLevel).s.graft(backup); err == nil {
+		if err := newRigAt(t, FeatureLevel).s.graft(backup, RestoreOptions{}, new(RestoreOutcome)); err == nil {
 			t.Errorf("a backup with %s was accepted", what)
 		}
 	}

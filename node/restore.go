@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -10,8 +11,11 @@ import (
 	"os"
 	"strings"
 
+	"holdfast/client"
 	"holdfast/consensus/storage"
+	"holdfast/fsm"
 	"holdfast/node/api"
+	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/rpc"
 )
 
@@ -26,29 +30,48 @@ func (b backend) SaveSnapshot(_ context.Context, w io.Writer) error {
 // RestoreSnapshot replaces the tasks, API tokens and settings of the cluster
 // by those of a portable snapshot, on every node.
 func (b backend) RestoreSnapshot(ctx context.Context, r io.Reader) error {
+	_, err := b.RestoreFor(ctx, &pipeline.Caller{Principal: "node:" + b.n.id}, r, client.RestoreOptions{})
+	return err
+}
+
+// restoreRequest opens the stream to the leader. Releases before 0.12.0 neither send nor read it.
+type restoreRequest struct {
+	Principal   string `cbor:"1,keyasint,omitempty"`
+	Source      string `cbor:"2,keyasint,omitempty"`
+	KeepRevoked bool   `cbor:"3,keyasint,omitempty"`
+}
+
+// RestoreFor is RestoreSnapshot for a caller, with options. An older leader gives no report.
+func (b backend) RestoreFor(ctx context.Context, c *pipeline.Caller, r io.Reader, o client.RestoreOptions) (*client.RestoreReport, error) {
 	n := b.n
+	if o.KeepRevoked { // an older leader would ignore it
+		if err := n.state.RequireLevel(fsm.KeepRevokedLevel, "keeping revoked access revoked").Err(); err != nil {
+			return nil, err
+		}
+	}
+	req := restoreRequest{Principal: c.Principal, Source: c.Source, KeepRevoked: o.KeepRevoked}
 	leader := n.group.Leader()
 	switch {
 	case leader.Self:
-		return n.restoreHere(ctx, r)
+		return n.restoreHere(ctx, r, req)
 	case leader.ID == "":
-		return api.ErrNoLeader
+		return nil, api.ErrNoLeader
 	}
-	conn, err := n.bulk.Stream(ctx, leader.ID, methodRestore, nil)
+	conn, err := n.bulk.Stream(ctx, leader.ID, methodRestore, req)
 	if err != nil {
-		return apiError(unreachable(err))
+		return nil, apiError(unreachable(err))
 	}
 	defer func() { _ = conn.Close() }()
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	if err := sendChunks(conn, r); err != nil {
-		return fmt.Errorf("send the snapshot to the leader: %w", err)
+		return nil, fmt.Errorf("send the snapshot to the leader: %w", err)
 	}
 	var a restoreAnswer
 	if err := rpc.ReadFrame(conn, &a); err != nil {
-		return fmt.Errorf("%w: the leader's response to the restore: %w", api.ErrUnknownOutcome, err)
+		return nil, fmt.Errorf("%w: the leader's response to the restore: %w", api.ErrUnknownOutcome, err)
 	}
-	return a.err()
+	return a.Report, a.err()
 }
 
 // restoreChunk carries a snapshot to the leader; an empty one ends it, so that
@@ -61,6 +84,8 @@ type restoreAnswer struct {
 	Invalid bool       `cbor:"1,keyasint,omitempty"`
 	Problem string     `cbor:"2,keyasint,omitempty"`
 	Err     *rpc.Error `cbor:"3,keyasint,omitempty"` // of the kinds in restoreCodes
+
+	Report *client.RestoreReport `cbor:"510,keyasint,omitempty"`
 }
 
 // restoreCodes carry to the asking node why its restore failed, where a client can
@@ -149,12 +174,20 @@ func (c *chunkReader) Read(b []byte) (int, error) {
 }
 
 // serveRestore is the leader's end.
-func (n *Node) serveRestore(ctx context.Context, peer string, _ []byte, conn net.Conn) {
-	err := n.restoreHere(ctx, &chunkReader{r: conn})
+func (n *Node) serveRestore(ctx context.Context, peer string, body []byte, conn net.Conn) {
+	var req restoreRequest
+	var report *client.RestoreReport
+	err := rpc.Decode(body, &req)
+	if err == nil {
+		req.Principal = cmp.Or(req.Principal, "node:"+peer)
+		report, err = n.restoreHere(ctx, &chunkReader{r: conn}, req)
+	}
 	if err != nil {
 		n.log.Warn("restore failed", "asked-by", peer, "error", err)
 	}
-	if err := rpc.WriteFrame(conn, answerRestore(err)); err != nil {
+	response := answerRestore(err)
+	response.Report = report
+	if err := rpc.WriteFrame(conn, response); err != nil {
 		n.log.Debug("restore's outcome not sent", "peer", peer, "error", err)
 	}
 }
@@ -163,22 +196,22 @@ func (n *Node) serveRestore(ctx context.Context, peer string, _ []byte, conn net
 // has raft replace the state by it. Both snapshots can be large and hold
 // secrets, so that they wait on disk, sealed under keys that only this process
 // knows.
-func (n *Node) restoreHere(ctx context.Context, r io.Reader) error {
+func (n *Node) restoreHere(ctx context.Context, r io.Reader, req restoreRequest) (*client.RestoreReport, error) {
 	sent, err := newSpool(string(n.folder))
 	if err != nil {
-		return fmt.Errorf("restore: %w", err)
+		return nil, fmt.Errorf("restore: %w", err)
 	}
 	defer sent.close()
 	if err := storage.Spare(string(n.folder), 0); err != nil {
-		return fmt.Errorf("restore: %w", err)
+		return nil, fmt.Errorf("restore: %w", err)
 	}
 	err = sent.fill(func(w io.Writer) error { _, err := io.Copy(w, r); return err })
 	if err != nil {
-		return fmt.Errorf("restore: receive the snapshot: %w", err)
+		return nil, fmt.Errorf("restore: receive the snapshot: %w", err)
 	}
 	merged, err := newSpool(string(n.folder))
 	if err != nil {
-		return fmt.Errorf("restore: %w", err)
+		return nil, fmt.Errorf("restore: %w", err)
 	}
 	defer merged.close()
 	// What is assigned or acknowledged from here on the new state does not know. So
@@ -186,19 +219,33 @@ func (n *Node) restoreHere(ctx context.Context, r io.Reader) error {
 	ctx = context.WithoutCancel(ctx)
 	release, err := n.leader.Loop.Hold(ctx)
 	if err != nil {
-		return fmt.Errorf("restore: %w", err)
+		return nil, fmt.Errorf("restore: %w", err)
 	}
 	defer release()
 	term, release, err := n.group.Hold(ctx)
 	if err != nil {
-		return apiError(fmt.Errorf("restore: %w", err))
+		return nil, apiError(fmt.Errorf("restore: %w", err))
 	}
 	defer release()
-	if err := merged.fill(func(w io.Writer) error { return n.state.MergePortable(sent, w) }); err != nil {
-		return fmt.Errorf("%w: %w", api.ErrInvalid, err)
+	var outcome fsm.RestoreOutcome
+	err = merged.fill(func(w io.Writer) (err error) {
+		outcome, err = n.state.MergePortableWith(sent, w, fsm.RestoreOptions{KeepRevoked: req.KeepRevoked})
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", api.ErrInvalid, err)
 	}
 	n.log.Warn("replacing the cluster's state by a snapshot", "bytes", merged.size)
-	return apiError(n.group.Restore(ctx, term, merged.size, merged))
+	report := reportOf(outcome)
+	err = apiError(n.group.Restore(ctx, term, merged.size, merged))
+	if errors.Is(err, api.ErrUnknownOutcome) {
+		n.auditRestore(req, report, "unknown")
+	}
+	if err != nil {
+		return nil, err
+	}
+	n.auditRestore(req, report, "ok")
+	return report, nil
 }
 
 // spool is a sealed temporary file that can be read more than once.

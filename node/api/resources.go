@@ -22,13 +22,14 @@ func registerResources(s *core.Server, cfg Config) (*taskapi.Routes, error) {
 	backend := adapter{cfg.Backend}
 	specs := &taskspec.Admitter{Host: s.Host, Grants: cfg.Grants, RequireLevel: backend.requireLevel}
 	lossy, _ := cfg.Backend.(clusterapi.LossyRemover)
+	restorer, _ := cfg.Backend.(clusterapi.Restorer)
 
 	// These have routes for any Backend, and more on a node.
 	tasks, err := taskapi.Register(s, backend, specs)
 	if err != nil {
 		return nil, err
 	}
-	clusterapi.Register(s, backend, lossy, cfg.Grants)
+	clusterapi.Register(s, backend, lossy, restorer, cfg.Grants)
 	identityapi.Register(s, cfg.Minter)
 	if !s.IsNode {
 		return tasks, nil

@@ -261,6 +261,8 @@ type backupReport struct {
 	Unusable  []client.StoredChunk `json:"unusable,omitempty"` // absent or damaged
 	SentBytes int64                `json:"sent_bytes,omitempty"`
 	Held      []string             `json:"held,omitempty"` // settings
+
+	Restored *client.RestoreReport `json:"restored,omitempty"`
 }
 
 func (r backupReport) err(advice string) error {
@@ -308,6 +310,9 @@ func backupRestoreCmd(a *cli.App) *cobra.Command {
 state as 'holdfast snapshot restore' does, and copy the content back. Work whose
 content has not arrived yet stays queued.
 
+Deleted users and revoked tokens come back, and are listed. Pass --keep-revoked
+unless you are undoing their deletion. A new cluster cannot know of them.
+
 The backup's buckets and alert sinks are used only with --take-over, so a drill
 leaves the original cluster alone. Without it, content goes to this cluster's own
 storage.s3, or to its servers' disks.
@@ -315,18 +320,22 @@ storage.s3, or to its servers' disks.
 With --content-only the state is left alone, and only content that the cluster
 lacks is copied. That resumes an interrupted restore, and repairs lost files.`,
 		Example: `  holdfast backup restore --dry-run --key-file backup.key /srv/backup
+  holdfast backup restore --keep-revoked --key-file backup.key /srv/backup
   holdfast backup restore --yes --take-over --key-file backup.key s3://backups/holdfast`,
 	}, func(ctx context.Context, b *backup.Backup) error {
 		if contentOnly && flags.dryRun {
 			return cli.Usagef("--content-only removes and revives nothing, so it takes no --dry-run")
 		}
 		return a.With(func(cl *client.Client) (err error) {
+			r := backupReport{Info: b.Info}
 			if !contentOnly {
-				if done, err := restoreState(ctx, a, cl, b, flags, incomplete); !done {
+				if proceed, err := reviewBackup(ctx, a, cl, b, flags, incomplete); !proceed {
+					return err
+				}
+				if r.Restored, err = replaceState(ctx, a, cl, flags, b.State); err != nil {
 					return err
 				}
 			}
-			r := backupReport{Info: b.Info}
 			if !contentOnly || flags.takeOver {
 				if r.Held, err = afterRestore(ctx, a, cl, flags); err != nil {
 					a.Warn(resumeAdvice, b.Name)
@@ -350,8 +359,8 @@ lacks is copied. That resumes an interrupted restore, and repairs lost files.`,
 	return c
 }
 
-// restoreState reports whether it has replaced the state.
-func restoreState(ctx context.Context, a *cli.App, cl *client.Client, b *backup.Backup, flags restoreFlags, incomplete bool) (bool, error) {
+// reviewBackup checks a backup and the cluster, and reports whether to replace the state.
+func reviewBackup(ctx context.Context, a *cli.App, cl *client.Client, b *backup.Backup, flags restoreFlags, incomplete bool) (bool, error) {
 	status, err := cl.Cluster(ctx)
 	if err != nil {
 		return false, err
@@ -365,9 +374,5 @@ func restoreState(ctx context.Context, a *cli.App, cl *client.Client, b *backup.
 			return false, err
 		}
 	}
-	if ok, err := reviewRestore(ctx, a, cl, flags, "backup "+b.Name, b.State); !ok {
-		return false, err
-	}
-	err = cl.SnapshotRestore(ctx, b.State)
-	return err == nil, err
+	return reviewRestore(ctx, a, cl, flags, "backup "+b.Name, b.State)
 }

@@ -145,6 +145,8 @@ type snapshotReport struct {
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`
 	Age    string `json:"age,omitempty"` // of a node without a leader
+
+	Restored *client.RestoreReport `json:"restored,omitempty"`
 }
 
 // writeSnapshot encrypts what fill writes, and returns the plaintext's SHA-256.
@@ -193,10 +195,13 @@ and nodes. Tasks that were running at snapshot time are queued again, and wait i
 their stored files are missing. The snapshot's buckets and alert sinks are used
 only with --take-over.
 
+What came back is printed and audited. With --keep-revoked, the users, tokens and
+role bindings that this cluster has ended stay ended.
+
 The whole file is verified first. On a terminal this lists what would be removed
 and revived, and asks; otherwise it needs --yes.`,
 		Example: `  holdfast snapshot restore --dry-run --key-file backup.key cluster.hfsnap
-  holdfast snapshot restore --yes --key-file backup.key cluster.hfsnap`,
+  holdfast snapshot restore --yes --keep-revoked --key-file backup.key cluster.hfsnap`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if info, err := os.Stat(args[0]); err == nil && info.IsDir() {
 				return cli.Usagef("%s is a directory: restore it with 'holdfast backup restore'", args[0])
@@ -218,14 +223,15 @@ and revived, and asks; otherwise it needs --yes.`,
 				if ok, err := reviewRestore(c.Context(), a, cl, flags, args[0], in); !ok {
 					return err
 				}
-				if err := cl.SnapshotRestore(c.Context(), in); err != nil {
+				restored, err := replaceState(c.Context(), a, cl, flags, in)
+				if err != nil {
 					return err
 				}
 				if _, err := afterRestore(c.Context(), a, cl, flags); err != nil {
 					return err
 				}
 				warnOfRenamedVolumes(c.Context(), a, cl)
-				return a.Emit(snapshotReport{File: args[0], Bytes: in.Size, SHA256: in.SHA256}, func() { a.Say("restored %s, %s", args[0], cli.Size(in.Size)) })
+				return a.Emit(snapshotReport{File: args[0], Bytes: in.Size, SHA256: in.SHA256, Restored: restored}, func() { a.Say("restored %s, %s", args[0], cli.Size(in.Size)) })
 			})
 		},
 	}

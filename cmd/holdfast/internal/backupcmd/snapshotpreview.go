@@ -13,11 +13,15 @@ import (
 )
 
 // restoreFlags are those of every command that replaces the cluster's state.
-type restoreFlags struct{ yes, dryRun, takeOver bool }
+type restoreFlags struct {
+	yes, dryRun, takeOver bool
+	client.RestoreOptions
+}
 
 func (r *restoreFlags) add(f *pflag.FlagSet) {
 	f.BoolVarP(&r.yes, "yes", "y", false, "skip the confirmation prompt")
 	f.BoolVar(&r.dryRun, "dry-run", false, "show what would be removed and revived, and change nothing")
+	f.BoolVar(&r.KeepRevoked, "keep-revoked", false, "do not revive the users, tokens and role bindings that this cluster has ended since")
 	f.BoolVar(&r.takeOver, "take-over", false, "this cluster replaces the original: use its buckets and alert sinks")
 }
 
@@ -27,11 +31,11 @@ func reviewRestore(ctx context.Context, a *cli.App, cl *client.Client, flags res
 		warnIfNothingIsHeld(ctx, a, cl)
 	}
 	if flags.dryRun {
-		preview, err := cl.PreviewRestore(ctx, state)
+		preview, err := cl.PreviewRestoreWith(ctx, state, flags.RestoreOptions)
 		if client.IsNotFound(err) {
 			return false, fmt.Errorf("%w\nThe server is too old to preview a restore: upgrade it", err)
 		} else if err != nil {
-			return false, err
+			return false, explainOlderServer(err)
 		}
 		err = a.Emit(preview, func() { printPreview(a, a.Out, preview) })
 		warnOfNamesakes(a, preview)
@@ -41,16 +45,20 @@ func reviewRestore(ctx context.Context, a *cli.App, cl *client.Client, flags res
 		checkForNamesakes(ctx, a, cl, state)
 	}
 	err := a.Confirm(flags.yes, func() (string, error) {
-		if preview, err := cl.PreviewRestore(ctx, state); err == nil {
+		if preview, err := cl.PreviewRestoreWith(ctx, state, flags.RestoreOptions); err == nil {
 			printPreview(a, a.Err, preview)
 			warnOfNamesakes(a, preview)
 		} else if client.IsNotFound(err) {
 			a.Warn("The server is too old to list what would change.")
 		} else {
-			return "", err
+			return "", explainOlderServer(err)
+		}
+		revived := "users, tokens and secrets"
+		if flags.KeepRevoked {
+			revived = "secrets and schedules"
 		}
 		cluster, err := a.ThisCluster()
-		return fmt.Sprintf("Replace every task, job and workspace of %s with those of %s, and revive the users, tokens and secrets deleted since?", cluster, name), err
+		return fmt.Sprintf("Replace every task, job and workspace of %s with those of %s, and revive the %s deleted since?", cluster, name, revived), err
 	})
 	return err == nil, err
 }
@@ -95,13 +103,32 @@ func printPreview(a *cli.App, w io.Writer, p *client.RestorePreview) {
 			effect = c.Effect
 			fmt.Fprintf(w, "%s:\n", restoreEffects[effect])
 		}
-		line := fmt.Sprintf("  %s (%d)", c.Kind, c.Count)
-		if len(c.Names) > 0 {
-			line += ": " + strings.Join(c.Names, ", ")
-			if more := c.Count - len(c.Names); more > 0 {
-				line += fmt.Sprintf(" and %d more", more)
-			}
-		}
-		fmt.Fprintln(w, cli.Clean(line))
+		printChange(w, c)
 	}
+	printChanges(w, keptRevokedHeading, p.KeptRevoked)
+	if p.UnknownHistory {
+		a.Warn(unknownHistoryWarning)
+	}
+}
+
+const keptRevokedHeading = "Left out, because their access was ended"
+
+func printChanges(w io.Writer, heading string, changes []client.RestoreChange) {
+	if len(changes) > 0 {
+		fmt.Fprintf(w, "%s:\n", heading)
+	}
+	for _, c := range changes {
+		printChange(w, c)
+	}
+}
+
+func printChange(w io.Writer, c client.RestoreChange) {
+	line := fmt.Sprintf("  %s (%d)", c.Kind, c.Count)
+	if len(c.Names) > 0 {
+		line += ": " + strings.Join(c.Names, ", ")
+		if more := c.Count - len(c.Names); more > 0 {
+			line += fmt.Sprintf(" and %d more", more)
+		}
+	}
+	fmt.Fprintln(w, cli.Clean(line))
 }

@@ -16,6 +16,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
@@ -89,7 +90,7 @@ func (b *backupRoutes) body(c *core.Call) io.Reader {
 	return http.MaxBytesReader(c.W, io.NopCloser(c.IdleBody(b.limits.StreamIdle)), c.Op.MaxBody)
 }
 
-func (b *backupRoutes) previewRestore(ctx context.Context, c *core.Call, _ *struct{}) (*core.Reply[client.RestorePreview], error) {
+func (b *backupRoutes) previewRestore(ctx context.Context, c *core.Call, in *RestoreParams) (*core.Reply[client.RestorePreview], error) {
 	release, err := takeTurn(ctx, b.previewing)
 	if err != nil {
 		return nil, err
@@ -99,12 +100,15 @@ func (b *backupRoutes) previewRestore(ctx context.Context, c *core.Call, _ *stru
 	if err != nil {
 		return nil, err
 	}
-	changes, savedAt, err := b.state.PreviewRestore(b.body(c))
+	outcome, err := b.state.PreviewRestoreWith(b.body(c), fsm.RestoreOptions(*in))
 	if err != nil {
 		return nil, problem.New(client.CodeInvalid, "%v", err)
 	}
-	preview := client.RestorePreview{SavedAt: time.Unix(0, savedAt).UTC(), Changes: []client.RestoreChange{}}
-	for _, change := range changes {
+	preview := client.RestorePreview{SavedAt: time.Unix(0, outcome.SavedAt).UTC(), Changes: []client.RestoreChange{}, UnknownHistory: outcome.UnknownHistory}
+	for _, change := range outcome.KeptRevoked {
+		preview.KeptRevoked = append(preview.KeptRevoked, client.RestoreChange(change))
+	}
+	for _, change := range outcome.Changes {
 		preview.Changes = append(preview.Changes, client.RestoreChange(change))
 	}
 	return &core.Reply[client.RestorePreview]{Freshness: fresh, Body: preview}, nil

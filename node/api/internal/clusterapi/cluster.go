@@ -2,6 +2,7 @@ package clusterapi
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -33,6 +34,7 @@ func (s *Routes) registerCluster(server *core.Server) {
 		ID: "restore-snapshot", Method: http.MethodPost, Path: "/v1/snapshot", Tag: "cluster", Mutation: true, Long: true, Status: http.StatusNoContent,
 		Summary: "Restore a portable snapshot", Description: "Replaces tasks, jobs and workspaces, and adds the users, API tokens, secrets and all else that only the snapshot has, even if deleted since. " +
 			"POST /v1/snapshot/preview lists the changes. The cluster keeps its identity and its nodes. " +
+			"With the header 'Prefer: return=representation', the status is 200, and a JSON body lists what was added. " +
 			"An Idempotency-Key has no effect here: if the outcome is unknown, look at the tasks before you restore again.",
 		Consumes: []string{core.Octets}, MaxBody: s.limits.MaxSnapshotBody,
 		Unwatched: true, // it may replace the caller's own token
@@ -119,10 +121,31 @@ func (s *Routes) saveSnapshot(ctx context.Context, c *core.Call, _ *struct{}) (*
 	return nil, nil
 }
 
-func (s *Routes) restoreSnapshot(ctx context.Context, c *core.Call, _ *core.KeyedInput) (*core.Written, error) {
+// RestoreParams are those of a restore and of its preview.
+type RestoreParams struct {
+	KeepRevoked bool `query:"keep_revoked" doc:"Do not revive the users, tokens and role bindings that this cluster has ended since the snapshot"`
+}
+
+type restoreInput struct {
+	core.Keyed
+	RestoreParams
+}
+
+// restore returns no report for a Backend that gives none.
+func (s *Routes) restore(ctx context.Context, c *core.Call, r io.Reader, params RestoreParams) (*client.RestoreReport, error) {
+	if s.restorer != nil {
+		return s.restorer.RestoreFor(ctx, c.Caller, r, client.RestoreOptions(params))
+	}
+	if params.KeepRevoked {
+		return nil, problem.InvalidAt("query.keep_revoked", "is not supported by this server")
+	}
+	return nil, s.backend.RestoreSnapshot(ctx, r)
+}
+
+func (s *Routes) restoreSnapshot(ctx context.Context, c *core.Call, in *restoreInput) (*core.Written, error) {
 	body := c.IdleBody(s.limits.StreamIdle)
 	limited := http.MaxBytesReader(c.W, io.NopCloser(body), s.limits.MaxSnapshotBody)
-	err := s.backend.RestoreSnapshot(ctx, limited)
+	report, err := s.restore(ctx, c, limited, in.RestoreParams)
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return nil, problem.New(client.CodeTooLarge, "the snapshot has more than %d bytes", large.Limit)
 	}
@@ -131,6 +154,10 @@ func (s *Routes) restoreSnapshot(ctx context.Context, c *core.Call, _ *core.Keye
 	}
 	if err != nil {
 		return nil, fmt.Errorf("restore a snapshot: %w", err)
+	}
+	if report != nil && c.R.Header.Get("Prefer") == client.PreferReport {
+		c.W.Begin("application/json")
+		_ = json.NewEncoder(c.W).Encode(report) // the restore has succeeded all the same
 	}
 	return nil, nil
 }

@@ -42,6 +42,11 @@ type LossyRemover interface {
 	RemoveNodeAtALoss(ctx context.Context, id fsm.NodeID) error
 }
 
+// Restorer is a Backend whose restore takes options, and audits and reports what came back.
+type Restorer interface {
+	RestoreFor(ctx context.Context, c *pipeline.Caller, r io.Reader, o client.RestoreOptions) (*client.RestoreReport, error)
+}
+
 // Peer is what raft and gossip say of a node.
 type Peer struct {
 	Role   string // leader, voter, replica, worker
@@ -84,14 +89,15 @@ type Routes struct {
 	netmon       *netmon.Service
 	backend      Backend
 	lossy        LossyRemover // may be nil
+	restorer     Restorer     // likewise
 	grants       Grants
 }
 
 // Register adds the routes to a server.
-func Register(server *core.Server, backend Backend, lossy LossyRemover, grants Grants) {
+func Register(server *core.Server, backend Backend, lossy LossyRemover, restorer Restorer, grants Grants) {
 	s := &Routes{
 		Reader: server, Proposer: server, Router: server,
-		backend: backend, lossy: lossy, grants: grants,
+		backend: backend, lossy: lossy, restorer: restorer, grants: grants,
 		host:         server.Host,
 		state:        server.Host.State,
 		pipe:         server.Pipe,

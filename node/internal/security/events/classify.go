@@ -18,7 +18,7 @@ var changeTypes = map[string]string{
 	"role": "access.changed", "binding": "access.changed", "namespace": "access.changed",
 	"password": "access.changed", "mfa": "access.changed",
 	"node": "node.changed", "node.join": "node.changed", "leadership": "node.changed",
-	"snapshot": "backup.accessed", "audit.expired": "audit.expired",
+	"snapshot": "backup.accessed", "restore.added": "backup.accessed", "audit.expired": "audit.expired",
 }
 
 // classify returns the event that an audit record stands for, if any.

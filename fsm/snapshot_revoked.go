@@ -1,0 +1,48 @@
+package fsm
+
+// RestoreOptions changes what a restore brings back.
+type RestoreOptions struct {
+	// KeepRevoked leaves out the users, tokens and role bindings that the cluster has ended.
+	KeepRevoked bool
+}
+
+// wasSavedBy reports whether the backup m is known to be a cluster's own. One without an Origin
+// is, if it signs with a key that the cluster has made: a restore discards the seeds of other keys.
+func (m *machine) wasSavedBy(own *machine) bool {
+	if m.cluster.Origin != "" {
+		return m.cluster.Origin == own.cluster.ID
+	}
+	active, _ := ActiveKey(m)
+	key, _ := Keyring.Get(own.tables, active.ID)
+	return len(key.SigningSeed) > 0
+}
+
+// dropEndedAccess ends in the backup m what the cluster has ended since, and returns that. Whatever a
+// cluster's own backup has and the cluster lacks was ended. For another backup, only recorded deletions count.
+func (m *machine) dropEndedAccess(own View, unknownHistory bool) []RestoreChange {
+	before := m.tables
+	for u := range Users.Scan(before, "", "") {
+		_, present := Users.Get(own, u.Name)
+		if !present && (!unknownHistory || wasDeleted(own, u)) {
+			m.deleteUser(u)
+		}
+	}
+	for t := range tokens.Scan(before, "", "") {
+		_, present := tokens.Get(own, t.ID)
+		_, revoked := FormerOwners.Get(own, "token:"+t.ID)
+		if !present && (!unknownHistory || revoked) {
+			m.dropToken(t.ID)
+		}
+	}
+	for b := range Bindings.Scan(before, "", "") {
+		if _, present := Bindings.Get(own, b.key()); !present && !unknownHistory {
+			Bindings.Delete(m, b.key())
+		}
+	}
+	secretTotals.store(m, nil) // as in separateNamesakes
+	var dropped restorePreview
+	for _, section := range []uint8{Users.Section, tokens.Section, Bindings.Section} {
+		dropped.compareTable(section, before, m.tables)
+	}
+	return dropped
+}
