@@ -68,7 +68,7 @@ func TestOnlyFiltersOutliveTheCommand(t *testing.T) {
 	r := testRuntime(t, 0)
 	idle := idleSandbox(t, r, Limits{})
 	const ready = "until [ -s /tmp/answer ]; do sleep 0.01; done"
-	const killed = "the background process"
+	const killed = "was killed"
 	const helper = " TERM; sleep 100 & echo >/tmp/answer; wait) & " + ready + "; kill $!"
 	for name, c := range map[string]struct{ script, stdout, warning string }{
 		"a filter":              {script: "exec > >(sleep 0.4; sort | cat); echo one", stdout: "one\n"},
@@ -76,10 +76,10 @@ func TestOnlyFiltersOutliveTheCommand(t *testing.T) {
 		"a filter and a server": {script: "exec > >(sort); (echo >/tmp/answer; exec sleep 100) & " + ready + "; echo one", stdout: "one\n"},
 		"a late writer":         {script: "(echo >/tmp/answer; while kill -0 $$; do sleep 0.15; done; sleep 0.15; echo late) 2>/dev/null & " + ready, warning: killed},
 		"a background pipeline": {script: "(echo partial; sleep 100) | (read x; echo >/tmp/answer; cat; echo late) & " + ready, warning: killed},
-		"a helper that stops":   {script: "(trap 'sleep 0.05; echo last'" + helper, stdout: "last\n", warning: "background processes ran on"},
-		"a helper that is busy": {script: "(trap 'for ((i=0; i<50000; i++)); do :; done; echo last'" + helper, stdout: "last\n", warning: "background processes ran on"},
+		"a helper that stops":   {script: "(trap 'sleep 0.05; echo last'" + helper, stdout: "last\n", warning: `"bash" ran on`},
+		"a helper that is busy": {script: "(trap 'for ((i=0; i<50000; i++)); do :; done; echo last'" + helper, stdout: "last\n", warning: `"bash" ran on`},
 		"a helper that is slow": {script: "(trap 'sleep 100; echo last'" + helper, warning: killed},
-		"work that starts last": {script: "(while :; do :; done) &", warning: `the background process "bash" was still busy`},
+		"work that starts last": {script: "(while :; do :; done) &", warning: `the background process "bash" was killed`},
 		"a job on a pipe":       {script: "echo | (sleep 2; true) & sleep 0.2", warning: `the background process "bash" ran on`},
 		"a writer of an output": {script: "(echo; sleep 100) >/tmp/answer & " + ready, warning: `the output "/tmp/answer" may be incomplete`},
 	} {
@@ -87,7 +87,7 @@ func TestOnlyFiltersOutliveTheCommand(t *testing.T) {
 		var exits atomic.Int32
 		ending := Ending{OnlyFilters: true, Outputs: []string{"/tmp/answer"}, Exited: func() { exits.Add(1) }}
 		check := func(as string, res Result, stdout string) {
-			warned := strings.HasPrefix(res.Message, c.warning) && (res.Message == "") == (c.warning == "")
+			warned := strings.Contains(res.Message, c.warning) && (res.Message == "") == (c.warning == "")
 			if stdout != c.stdout || res.failed() || !warned || exits.Swap(0) != 1 {
 				t.Errorf("%s, as a %s: %q, %+v", name, as, stdout, res)
 			}
@@ -107,5 +107,19 @@ func TestOnlyFiltersOutliveTheCommand(t *testing.T) {
 		var out strings.Builder
 		res = p.Wait(&out, io.Discard)
 		check("task of a batch", res, out.String())
+	}
+}
+
+func TestFilterFinishesAfterAwaitedProcessesAreKilled(t *testing.T) {
+	inParallel(t)
+	r := testRuntime(t, 0)
+	for name, script := range map[string]string{
+		"an idle one": "exec > >(sort); (while sleep 100; do :; done) & seq 3",
+		"a busy one":  "exec > >(sort); (while sleep 0.05; do echo >&2; done) & seq 3",
+	} {
+		s, stdout, _ := start(t, r, shell("exec bash -c '"+script+"'"))
+		if res := s.Wait(); stdout.String() != "1\n2\n3\n" || res.failed() || !strings.Contains(res.Message, "killed") {
+			t.Errorf("%s: %q, %+v", name, stdout.String(), res)
+		}
 	}
 }

@@ -1,11 +1,8 @@
 package lateoutput
 
 import (
-	"fmt"
 	"maps"
-	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -16,25 +13,20 @@ const (
 	busyTicks = 2
 	// settleTime is how long a process that is just starting has to finish, idle or get busy.
 	settleTime = 300 * time.Millisecond
-
-	advice = "let the command wait for it, or use --await-background"
 )
 
 // sorter kills the processes that a command has left, except for its filters.
 type sorter struct {
 	stdin   string
-	outputs []string
 	filters map[int]bool    // a filter stays one when it has closed its input
 	killed  map[int]process // their readers may still have been starting
-	warning string
-
-	idleWarning string // the least specific one
+	ranOn   *process        // the first that was given time, although it may be no filter
 
 	exitedAt time.Time
 }
 
 func newSorter(r Remains) *sorter {
-	return &sorter{stdin: r.Stdin, outputs: r.Outputs, filters: map[int]bool{}, killed: map[int]process{}, exitedAt: time.Now()}
+	return &sorter{stdin: r.Stdin, filters: map[int]bool{}, killed: map[int]process{}, exitedAt: time.Now()}
 }
 
 // read leaves out the processes that have exited or been killed.
@@ -67,18 +59,7 @@ func (s *sorter) killOthers(pids []int) (spared bool) {
 		_ = unix.Kill(p.pid, unix.SIGKILL)
 		s.killed[p.pid] = p
 	}
-	if s.warning == "" {
-		s.warning = s.warn(others)
-	}
-	if s.warning == "" {
-		s.warning = s.warnOfParent(all)
-	}
-	if s.warning == "" && settled {
-		s.warning = s.warnOfJob(all)
-	}
-	if s.idleWarning == "" {
-		s.idleWarning = warnOfIdle(others)
-	}
+	s.noteFilters(all, settled)
 	return len(others) < len(all)
 }
 
@@ -174,71 +155,4 @@ func (s *sorter) isSource(writer, reader process, all map[int]process) bool {
 		writer = all[writer.parent]
 	}
 	return false
-}
-
-// warn names a killed process whose work may be missed.
-func (s *sorter) warn(killed []process) string {
-	for _, p := range killed {
-		for _, file := range p.files {
-			if s.isOutput(file) {
-				return fmt.Sprintf("the output %.200q may be incomplete: the background process %q was writing it when the command exited, and was killed; %s", file, p.name, advice)
-			}
-		}
-	}
-	for _, p := range killed {
-		if p.active {
-			return fmt.Sprintf("the background process %q was still busy when the command exited, and was killed; if its work matters, %s", p.name, advice)
-		}
-	}
-	return ""
-}
-
-// warnOfParent names a killed process that was idle only because it waited for a busy filter, as the
-// subshell of "(cat data | sort >tmp; mv tmp out) &" does.
-func (s *sorter) warnOfParent(all map[int]process) string {
-	for _, pid := range slices.Sorted(maps.Keys(all)) {
-		p := all[pid]
-		parent, killed := s.killed[p.parent]
-		if killed && s.filters[pid] && p.active {
-			return fmt.Sprintf("the background process %q was waiting for %q when the command exited, and was killed; if its work matters, %s", parent.name, p.name, advice)
-		}
-	}
-	return ""
-}
-
-// warnOfJob names a filter that may well be none. Once cat has exited, the solver of
-// "cat problem | solver &" looks like the gzip of "tool > >(gzip) & wait".
-func (s *sorter) warnOfJob(all map[int]process) string {
-	if len(s.outputs) == 0 {
-		return ""
-	}
-	for _, pid := range slices.Sorted(maps.Keys(all)) {
-		if p := all[pid]; s.filters[pid] && p.inShellJob && slices.ContainsFunc(p.reads, isAnonymousPipe) {
-			return fmt.Sprintf("the background process %q ran on after the command exited, because it reads a pipe, and may have changed an output; "+
-				"let the command wait for it or kill it", p.name)
-		}
-	}
-	return ""
-}
-
-// isOutput reports whether an output names the file, or a directory above it.
-func (s *sorter) isOutput(file string) bool {
-	for ; strings.HasPrefix(file, "/") && file != "/"; file = path.Dir(file) {
-		for _, output := range s.outputs {
-			if matches(output, file) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// matches errs towards a warning: of a pattern with **, it compares only the start and the last name.
-func matches(pattern, file string) bool {
-	if start, _, deep := strings.Cut(pattern, "**"); deep {
-		start = start[:strings.IndexAny(start+"*", "*?[")]
-		return strings.HasPrefix(file, start) && matches(strings.ReplaceAll(path.Base(pattern), "**", "*"), path.Base(file))
-	}
-	matched, _ := path.Match(pattern, file) // an invalid pattern is a plain name
-	return matched || pattern == file
 }

@@ -66,19 +66,19 @@ func TestSorterRemembersEarlierRounds(t *testing.T) {
 }
 
 func TestWarningNamesWhatMayBeMissed(t *testing.T) {
-	s := newSorter(Remains{Outputs: []string{"/work/answer", "/work/out", "/work/*.csv", "/work/runs/**/*.txt", "/work/a[1"}})
+	r := Remains{Outputs: []string{"/work/answer", "/work/out", "/work/*.csv", "/work/runs/**/*.txt", "/work/a[1"}}
 	for file, warns := range map[string]bool{
 		"/work/answer": true, "/work/out/deep/file": true, "/work/a.csv": true, "/work/runs/a/b/c.txt": true, "/work/a[1": true,
 		"/work/server.log": false, "/work/outer": false, "/tmp/answer": false, "/work/runs/a/c.log": false, "/work/c.txt": false,
 	} {
-		if warning := s.warn([]process{{files: []string{file}}}); strings.Contains(warning, file) != warns {
+		if warning := r.warnOfKilled([]process{{active: true}, {files: []string{file}}}); strings.Contains(warning, file) != warns {
 			t.Errorf("a writer of %s: %q", file, warning)
 		}
 	}
-	if warning := s.warn([]process{{name: "solver", active: true, ticks: busyTicks}}); !strings.Contains(warning, `"solver" was still busy`) {
+	if warning := r.warnOfKilled([]process{{handlesStop: true}, {name: "solver", active: true, ticks: busyTicks}}); !strings.Contains(warning, `"solver" was killed`) {
 		t.Errorf("a busy process: %q", warning)
 	}
-	if warning := s.warn([]process{{name: "idle", ticks: 100}}); warning != "" {
+	if warning := r.warnOfKilled([]process{{name: "idle", ticks: 100}}); warning != "" {
 		t.Errorf("no busy process: %q", warning)
 	}
 }
@@ -89,7 +89,8 @@ func TestKilledParentOfABusyFilterIsNamed(t *testing.T) {
 	for _, p := range s.sort(all) {
 		s.killed[p.pid] = p
 	}
-	if warning := s.warnOfParent(all); !strings.Contains(warning, `"bash" was waiting for "sort"`) {
+	s.noteFilters(all, false)
+	if warning := (Remains{}).warnOfKilled(inOrderOfIDs(s.killed)); !strings.Contains(warning, `"bash" was killed`) {
 		t.Errorf("the warning is %q", warning)
 	}
 }
@@ -110,7 +111,7 @@ func TestStartingWorkIsNotKilledUnnoticed(t *testing.T) {
 			t.Errorf("%s: starting is %v", name, got)
 		}
 	}
-	if newSorter(Remains{}).warn([]process{{name: "cp", active: true}}) == "" {
+	if (Remains{}).warnOfKilled([]process{{name: "cp", active: true}}) == "" {
 		t.Error("a loop's short command is killed without a warning")
 	}
 }
@@ -129,9 +130,11 @@ func TestFilterThatMayBeAJobIsNamed(t *testing.T) {
 	} {
 		c.left.pid = 3
 		all := map[int]process{3: c.left}
-		s := newSorter(Remains{Outputs: c.outputs})
+		r := Remains{Outputs: c.outputs, OnlyFilters: true}
+		s := newSorter(r)
 		s.sort(all)
-		if warning := s.warnOfJob(all); (warning != "") != c.warns {
+		s.noteFilters(all, true)
+		if warning := r.warnOfRanOn(s.ranOn); (warning != "") != c.warns {
 			t.Errorf("%s: %q", name, warning)
 		}
 	}
@@ -181,5 +184,22 @@ func TestBusyThreadMakesItsProcessActive(t *testing.T) {
 	p.readThreads()
 	if !p.active {
 		t.Errorf("%+v", p)
+	}
+}
+
+func TestWarningsNameTheOutputAndTheFlag(t *testing.T) {
+	p := process{name: "sort", files: []string{"/tmp/t", "/work/r"}}
+	r := Remains{Outputs: []string{"/work/r"}, OnlyFilters: true}
+	for _, warning := range []string{r.warnOfKilled([]process{p}), r.warnOfRanOn(&p)} {
+		if !strings.Contains(warning, `"/work/r"`) || !strings.Contains(warning, "--await-background") {
+			t.Errorf("by default: %q", warning)
+		}
+	}
+	r.OnlyFilters = false
+	if warning := r.warnOfKilled([]process{p}); !strings.Contains(warning, `"/work/r"`) || strings.Contains(warning, "--await-background") {
+		t.Errorf("with the flag: %q", warning)
+	}
+	if warning := r.warnOfRanOn(&p); warning != "" {
+		t.Errorf("it was asked to run on: %q", warning)
 	}
 }

@@ -1,7 +1,6 @@
 package lateoutput
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -55,24 +54,4 @@ func ticksSinceBoot() int {
 	var now unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) // every supported kernel has this clock
 	return int(time.Duration(now.Nano()) / tick)
-}
-
-// warnOfHelper is for a helper that was given time, and may well have been none.
-func warnOfHelper(helper process, outputs []string) string {
-	if len(outputs) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("background processes ran on after the command exited, because %q might have been shutting down, and may have changed an output; "+
-		"let the command kill it and wait for it", helper.name)
-}
-
-// warnOfIdle names a killed process that may only have paused before its last output.
-func warnOfIdle(killed []process) string {
-	for _, p := range killed {
-		mayWrite := p.handlesStop || len(p.writes) > 0
-		if mayWrite && p.name != "sleep" {
-			return fmt.Sprintf("the background process %q had not ended when the command exited, and was killed; if it had more to write, let the command wait for it", p.name)
-		}
-	}
-	return ""
 }

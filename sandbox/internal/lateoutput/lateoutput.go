@@ -7,6 +7,8 @@
 //
 // A task's result must not change after its command's exit, except through such filters. So with
 // Remains.OnlyFilters, all other processes are killed at once, unless one may be shutting down.
+// Otherwise they are killed after the wait. Either way the filters then get their time, because
+// one of the others may have kept their input open.
 package lateoutput
 
 import (
@@ -75,24 +77,44 @@ type Remains struct {
 // Wait returns a warning if it has given up on output, and otherwise "".
 // The pipes may still hold bytes afterwards.
 func (w *Watcher) Wait(ctx context.Context, r Remains) (message string) {
-	if !r.ToKill || !r.OnlyFilters {
-		return w.await(ctx, r, func(pids []int) bool { return hasFilter(pids, r.Stdin) })
+	if !r.ToKill {
+		return w.awaitAll(ctx, r)
 	}
 	sorter := newSorter(r)
-	others := sorter.helperCandidates(r.Processes)
-	var ranOn string
-	if helper, found := findHelper(others, ticksSinceBoot()); found {
-		// A helper may pause although it holds none of the pipes.
-		mayPause := func(pids []int) bool { return len(pids) > 0 && time.Since(sorter.exitedAt) < idleAfter }
-		message = w.await(ctx, r, mayPause)
-		ranOn = warnOfHelper(helper, r.Outputs)
+	if r.OnlyFilters {
+		message = w.awaitHelper(ctx, r, sorter)
+	} else {
+		sorter.sort(sorter.read(r.Processes())) // a filter may close its input during the wait
+		message = w.awaitAll(ctx, r)
+		if len(r.Processes()) == 0 {
+			return message
+		}
 	}
 	unfinished := w.await(ctx, r, sorter.killOthers)
-	message = cmp.Or(message, unfinished, sorter.warning, sorter.idleWarning)
-	if message != "" && ranOn != "" {
-		return message + "; " + ranOn
+	killed := cmp.Or(message, unfinished, r.warnOfKilled(inOrderOfIDs(sorter.killed)))
+	ranOn := r.warnOfRanOn(sorter.ranOn)
+	if killed != "" && ranOn != "" {
+		return killed + "; " + ranOn
 	}
-	return cmp.Or(message, ranOn)
+	return cmp.Or(killed, ranOn)
+}
+
+// awaitAll kills no process.
+func (w *Watcher) awaitAll(ctx context.Context, r Remains) (message string) {
+	return w.await(ctx, r, func(pids []int) bool { return hasFilter(pids, r.Stdin) })
+}
+
+// awaitHelper gives all processes time if one of them may be shutting down.
+func (w *Watcher) awaitHelper(ctx context.Context, r Remains, s *sorter) (message string) {
+	others := s.helperCandidates(r.Processes)
+	helper, found := findHelper(others, ticksSinceBoot())
+	if !found {
+		return ""
+	}
+	s.ranOn = &helper
+	// A helper may pause although it holds none of the pipes.
+	mayPause := func(pids []int) bool { return len(pids) > 0 && time.Since(s.exitedAt) < idleAfter }
+	return w.await(ctx, r, mayPause)
 }
 
 func (w *Watcher) await(ctx context.Context, r Remains, hasFilter func(pids []int) bool) (message string) {
