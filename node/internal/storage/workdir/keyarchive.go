@@ -17,48 +17,46 @@ const (
 	maxSearchedBytes    = 8 << 20 // of each, both before and after decompression
 )
 
-var tarName = regexp.MustCompile(`\.(tar|tar\.(gz|bz2|xz|zst)|tgz|tbz2?|txz|tzst)$`)
+// tarName leaves out the formats that can take much memory or time to decompress.
+var tarName = regexp.MustCompile(`\.(tar|tar\.gz|tgz)$`)
 
 // warnOfArchivedLink names an archive that has the link to the key table instead of its content, as after "tar cf x.tar .".
 func warnOfArchivedLink(root *os.Root, archives []string) string {
 	for _, name := range archives {
-		if mayHoldKeyLink(root, name) {
-			return fmt.Sprintf("the archive %.100q may have %s only as a link: if you need that table, archive a copy of it or use tar -h", name, keyTableName)
+		if holdsKeyLink(root, name) {
+			return fmt.Sprintf("the archive %.100q has %s only as a link: if you need that table, archive a copy of it or use tar -h", name, keyTableName)
 		}
 	}
 	return ""
 }
 
-// mayHoldKeyLink errs towards a warning if it cannot search all of the archive.
-func mayHoldKeyLink(root *os.Root, name string) bool {
+// holdsKeyLink reports whether it finds the link within maxSearchedBytes.
+func holdsKeyLink(root *os.Root, name string) bool {
 	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return false // storing the outputs reports it
 	}
 	defer f.Close()
-	plain := io.LimitReader(f, maxSearchedBytes)
-	switch path.Ext(name) {
-	case ".tar":
-	case ".gz", ".tgz":
-		if plain, err = gzip.NewReader(plain); err != nil {
+	// A tar.Reader seeks past the files' content, so only the headers of a plain archive count.
+	var archive io.Reader = struct {
+		io.Reader
+		io.Seeker
+	}{io.LimitReader(f, maxSearchedBytes), f}
+	if path.Ext(name) != ".tar" {
+		plain, err := gzip.NewReader(archive)
+		if err != nil {
 			return false
 		}
-	default:
-		return true // other formats can take much memory or time
+		archive = io.LimitReader(plain, maxSearchedBytes)
 	}
-	limited := &io.LimitedReader{R: plain, N: maxSearchedBytes}
-	entries := tar.NewReader(limited)
-	hasWorkDir := false
+	entries := tar.NewReader(archive)
 	for {
 		h, err := entries.Next()
 		if err != nil {
-			searchedAll := err == io.EOF && limited.N > 0
-			return hasWorkDir && !searchedAll
+			return false
 		}
 		if h.Linkname == keyTableTarget {
 			return true
 		}
-		entry := path.Join("/", h.Name)
-		hasWorkDir = hasWorkDir || entry == "/" || entry == Path
 	}
 }

@@ -3,7 +3,6 @@ package workdir
 import (
 	"archive/tar"
 	"bytes"
-	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -23,7 +22,7 @@ const (
 	// keyTableName is hidden, has no extension and is outside the steps' directories, so that a command's patterns miss it.
 	// It is a link, so that a search for files misses it too.
 	keyTableName   = ".holdfast-keys"
-	keyTableTarget = sandbox.AnnexDir + "/" + secondLinkName
+	keyTableTarget = sandbox.AnnexDir + "/" + keyTableName
 	// pieceBytes keeps a page of inputs within a message.
 	pieceBytes = 256 << 10
 )
@@ -70,10 +69,7 @@ func (t *keyTable) link(root *os.Root) error {
 	if err := root.Remove(keyTableName); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := root.Symlink(keyTableTarget, keyTableName); err != nil {
-		return err
-	}
-	return t.watchLink(root)
+	return root.Symlink(keyTableTarget, keyTableName)
 }
 
 // removeKeyTable keeps the table out of outputs such as "*", with which it would reach the next step.
@@ -84,12 +80,11 @@ func removeKeyTable(root *os.Root, spec *fsm.Spec) {
 }
 
 // replaceLinks copies the table to where the command has made its link an output, as with mv.
-// It can only warn of a link inside an archive, or outside the outputs.
+// It can only warn of a link inside an archive.
 func (t *keyTable) replaceLinks(root *os.Root, spec *fsm.Spec) (warning string) {
 	if t.dir == nil {
 		return ""
 	}
-	warning = t.warnOfCopiedLink(root)
 	removeKeyTable(root, spec)
 	var links, archives []string
 	collect := func(skipped error) {
@@ -101,7 +96,7 @@ func (t *keyTable) replaceLinks(root *os.Root, spec *fsm.Spec) (warning string) 
 	}
 	found := outputsIn(root, spec)
 	if len(found) == 0 {
-		return warning
+		return ""
 	}
 	// Storing the outputs meets the same errors, and reports the links that remain.
 	options := blob.PackOptions{Paths: found, Unsafe: collect, Lost: collect, Dirs: []string{Path}, AnyName: true}
@@ -115,9 +110,8 @@ func (t *keyTable) replaceLinks(root *os.Root, spec *fsm.Spec) (warning string) 
 		if err := t.copyTo(root, name); err != nil {
 			break
 		}
-		warning = "" // the outputs have the table
 	}
-	return cmp.Or(warnOfArchivedLink(root, archives), warning)
+	return warnOfArchivedLink(root, archives)
 }
 
 func (t *keyTable) copyTo(root *os.Root, name string) error {

@@ -67,6 +67,9 @@ func TestArchivedLinkToTheKeyTableIsNamed(t *testing.T) {
 		"tar cf out/x.tar --exclude out .":                                       true,
 		"tar czf out/x.tgz .holdfast-keys":                                       true,
 		"truncate -s 9M a; tar cf out/x.tar --no-recursion . a .holdfast-keys":   true,
+		"truncate -s 9M a; tar czf out/x.tgz --no-recursion . a":                 false,
+		"touch out/x.tar.xz":                                                     false,
+		"ls -la >out/list":                                                       false,
 		"truncate -s 9M a; tar cf out/x.tar a":                                   false,
 		"touch a; tar czf out/x.tar.gz --exclude out --exclude .holdfast-keys .": false,
 	} {
