@@ -98,8 +98,8 @@ func isInvisible(r rune) bool {
 	return unicode.In(r, unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point)
 }
 
-// foldedName is equal for names that a file system may take to be the same.
-func foldedName(name string) string {
+// FoldedName is equal for names that a file system may take to be the same.
+func FoldedName(name string) string {
 	if !strings.ContainsFunc(name, func(r rune) bool { return r > unicode.MaxASCII }) {
 		return strings.ToLower(name)
 	}
@@ -114,7 +114,7 @@ func DirNames(ids []string) []string {
 	collides := make([]bool, len(ids))
 	for i, id := range ids {
 		names[i] = safeName(id)
-		folded := foldedName(names[i])
+		folded := FoldedName(names[i])
 		if other, taken := first[folded]; taken {
 			collides[i], collides[other] = true, true
 		} else {

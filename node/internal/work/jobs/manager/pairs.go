@@ -17,6 +17,7 @@ import (
 // Warnings returns what looks wrong in a plan, but may be meant.
 func (m *Manager) Warnings(ctx context.Context, c *pipeline.Caller, plan *fsm.JobPlan) []string {
 	warnings := append(m.InputCollisions(ctx, plan), m.otherDirs(ctx, c, plan)...)
+	warnings = append(warnings, m.similarKeys(ctx, plan)...)
 	pairings, _ := plan.Pairings() // Plan has made them
 	sheets := map[jobs.Elements]sheet{}
 	for i := range plan.Steps {
