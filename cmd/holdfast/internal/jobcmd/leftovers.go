@@ -73,7 +73,8 @@ func (l *leftovers) report(a *cli.App) {
 		a.Note("deleted %d entries that are not from job %s, starting with %s", len(l.toDelete), l.job.ID, cli.Clean(l.toDelete[0]))
 	}
 	if len(l.kept) > 0 {
-		a.Warn("%s also has %d entries that are not from this download of job %s, starting with %s", l.options.dir, len(l.kept), l.job.ID, cli.Clean(l.kept[0]))
+		a.Warn("%s also has %d entries that are not from this download of job %s, starting with %s: for a clean copy, give --to a new or empty directory",
+			l.options.dir, len(l.kept), l.job.ID, cli.Clean(l.kept[0]))
 	}
 }
 
