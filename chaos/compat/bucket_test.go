@@ -59,7 +59,7 @@ func usePythonPackage(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	source, err := filepath.Abs("../..")
 	ts.Check(err)
-	if release := ts.Getenv("RELEASE"); release != "" {
+	if release := os.Getenv(releaseEnv); release != "" {
 		out, err := exec.Command("../../.ci/baseline", "source", strings.Split(release, ".")[1]).Output()
 		ts.Check(err)
 		source = strings.TrimSpace(string(out))

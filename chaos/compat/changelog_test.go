@@ -3,65 +3,104 @@ package compat
 import (
 	"fmt"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"holdfast/chaos/suite"
 )
 
-// shortestReference keeps a directive from matching an entry by chance.
-const shortestReference = 20
+const unreleased = "Unreleased"
 
-// guardedEntries returns the unreleased changelog entries that need a script, and the newest release.
-func guardedEntries(changelog string) (entries []string, newest string) {
-	guarded := false
+// entry is an item or a paragraph of the changelog.
+type entry struct{ release, section, text string }
+
+func (e entry) needsScript() bool {
+	return e.release == unreleased && (e.section == "Before you upgrade" || e.section == "Changed behaviour")
+}
+
+var link = regexp.MustCompile(`\[([^\]]*)\]\([^)]*\)`)
+
+// plainText leaves out line breaks and the targets of links, which may change.
+func plainText(markdown string) string {
+	return strings.Join(strings.Fields(link.ReplaceAllString(markdown, "$1")), " ")
+}
+
+// parseChangelog returns the entries, and the newest release.
+func parseChangelog(changelog string) (entries []entry, newest string) {
+	var release, section string
 	for line := range strings.Lines(changelog) {
 		text := strings.TrimSpace(line)
 		switch {
-		case text == "## Unreleased" || text == "":
 		case strings.HasPrefix(line, "## "):
-			return entries, strings.TrimPrefix(text, "## ")
+			release, section = strings.TrimPrefix(text, "## "), ""
 		case strings.HasPrefix(line, "### "):
-			guarded = text == "### Before you upgrade" || text == "### Changed behaviour"
-		case !guarded:
+			section = strings.TrimPrefix(text, "### ")
+		case text == "" || release == "":
 		case strings.HasPrefix(line, " ") && len(entries) > 0:
-			entries[len(entries)-1] += " " + text
+			last := &entries[len(entries)-1]
+			last.text = plainText(last.text + " " + text)
 		default:
-			entries = append(entries, strings.TrimPrefix(text, "- "))
+			entries = append(entries, entry{release, section, plainText(strings.TrimPrefix(text, "- "))})
+		}
+		if newest == "" && release != unreleased {
+			newest = release
 		}
 	}
-	return entries, ""
+	return entries, newest
 }
 
-// unguarded describes each entry that lacks a script of its own for the newest release.
+// unguarded describes each entry that no script for the newest release quotes whole.
 func unguarded(changelog string, scripts []script) (problems []string) {
-	entries, newest := guardedEntries(changelog)
-	covered := map[string]bool{}
-	for _, s := range scripts {
-		if !slices.Contains(s.passes, newest) {
-			continue
-		}
-		for _, start := range s.entries {
-			matches := slices.DeleteFunc(slices.Clone(entries), func(entry string) bool { return !strings.HasPrefix(entry, start) })
-			if len(matches) == 1 && len(start) >= shortestReference {
-				covered[matches[0]] = true
-			}
-		}
-	}
-	for _, entry := range entries {
-		if !covered[entry] {
-			problems = append(problems, fmt.Sprintf("no script with \"# passes: %s\" has \"# entry: \" and the start of: %s", newest, entry))
+	entries, newest := parseChangelog(changelog)
+	for _, e := range entries {
+		shows := func(s script) bool { return slices.Contains(s.passes, newest) && slices.Contains(s.entries, e.text) }
+		if e.needsScript() && !slices.ContainsFunc(scripts, shows) {
+			problems = append(problems, fmt.Sprintf("no script has these lines:\n# passes: %s\n# entry: %s", newest, e.text))
 		}
 	}
 	return problems
 }
 
-func TestEachChangeHasAScript(t *testing.T) {
-	changelog, err := os.ReadFile("../../CHANGELOG.md")
+// lateEntries were missing from the notes of their releases. They describe no new change.
+var lateEntries = []entry{
+	{"0.11.0", "Before you upgrade", "Check the results of earlier releases' tasks that shared a directory, or seeded random numbers with their process ID. " +
+		"Every command was process 2, so such tasks may have mixed their temporary files or drawn the same numbers."},
+	{"0.11.0", "Before you upgrade", "A workspace of a revoked key waits at its next start if one of its secrets has been replaced since it was created. " +
+		"That start may be the upgrade of its node. `holdfast user leftovers` then lists it: transfer it, or stop it."},
+}
+
+// rewrittenEntries returns what a changelog says of released versions, but did not say at the newest release.
+func rewrittenEntries(atRelease, changelog string) []entry {
+	entries, newest := parseChangelog(changelog)
+	known, _ := parseChangelog(strings.Replace(atRelease, "## "+unreleased, "## "+newest, 1))
+	return slices.DeleteFunc(entries, func(e entry) bool {
+		return e.release == unreleased || slices.Contains(known, e) || slices.Contains(lateEntries, e)
+	})
+}
+
+func readText(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, problem := range unguarded(string(changelog), readScripts(t)) {
+	return string(text)
+}
+
+func TestEachChangeHasAScript(t *testing.T) {
+	for _, problem := range unguarded(readText(t, "../../CHANGELOG.md"), readScripts(t)) {
 		t.Error(problem)
+	}
+}
+
+func TestReleasedEntriesAreUnchanged(t *testing.T) {
+	suite.Mark(t, suite.Upgrade)
+	atRelease := readText(t, filepath.Join(baseline(t, "source"), "CHANGELOG.md"))
+	for _, e := range rewrittenEntries(atRelease, readText(t, "../../CHANGELOG.md")) {
+		t.Errorf("%s was released without this text, so it belongs under %s: %s", e.release, unreleased, e.text)
 	}
 }
 
@@ -69,21 +108,23 @@ func TestChangeWithoutAScriptIsFound(t *testing.T) {
 	const changelog = `# Changelog
 ## Unreleased
 ### Before you upgrade
-- Move the files of every
+- Move the [files](files.md) of every
   node.
 ### Changed behaviour
 - A task that waits too long expires.
-- A task that waits too long is named.
+- A task that waits too long is named. It is also deleted.
 ### Jobs
 - A new option.
 ## 0.10.0
 ### Changed behaviour
 - A released change.
+## 0.9.0
 `
 	const (
-		passes = "# passes: 0.9.0 0.10.0\n"
-		move   = "# entry: Move the files of every node.\n"
-		waits  = "# entry: A task that waits too long expires\n# entry: A task that waits too long is\n"
+		passes  = "# passes: 0.9.0 0.10.0\n"
+		move    = "# entry: Move the files of every node.\n"
+		expires = "# entry: A task that waits too long expires.\n"
+		waits   = expires + "# entry: A task that waits too long is [named](names.md). It is also deleted.\n"
 	)
 	for name, c := range map[string]struct {
 		script   string
@@ -93,12 +134,25 @@ func TestChangeWithoutAScriptIsFound(t *testing.T) {
 		"no entry is":            {passes, 3},
 		"a step of the upgrade":  {passes + waits, 1},
 		"only an older release":  {"# passes: 0.9.0\n# fails: 0.10.0\n" + move + waits, 3},
-		"one start for two":      {passes + move + "# entry: A task that waits too long\n", 2},
-		"too short a start":      {passes + waits + "# entry: Move\n", 1},
+		"an appended sentence":   {passes + move + expires + "# entry: A task that waits too long is named.\n", 1},
 		"a line of a later file": {passes + waits + "-- file --\n" + move, 1},
 	} {
 		if got := unguarded(changelog, []script{parseScript("a.txtar", []byte(c.script))}); len(got) != c.problems {
 			t.Errorf("%s: %q, want %d problems", name, got, c.problems)
+		}
+	}
+}
+
+func TestRewrittenEntryIsFound(t *testing.T) {
+	const atRelease = "## Unreleased\n- Tasks [wait](a.md).\n## 0.9.0\n- Jobs run.\n"
+	for released, want := range map[string]int{
+		"- Tasks\n  [wait](b.md).\n## 0.9.0\n- Jobs run.\n":    0,
+		"- Tasks wait. They fail.\n## 0.9.0\n- Jobs run.\n":    1,
+		"- Tasks wait.\n- They fail.\n## 0.9.0\n- Jobs run.\n": 1,
+		"- Tasks wait.\n## 0.9.0\n- Jobs run.\n  They fail.\n": 1,
+	} {
+		if got := rewrittenEntries(atRelease, "## Unreleased\n- New.\n## 0.10.0\n"+released); len(got) != want {
+			t.Errorf("%q: %q", released, got)
 		}
 	}
 }

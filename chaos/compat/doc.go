@@ -6,9 +6,9 @@
 //
 //	# passes: 0.10.0    releases on which it passes; at least one is required
 //	# fails: 0.9.0      releases on which a later line fails
-//	# entry: TEXT       the start of a changelog entry whose nearest right use it shows
+//	# entry: TEXT       a whole changelog entry, whose nearest right use it shows
 //
-// A script has $RELEASE, which is empty for the new binary, and the commands in commands_test.go.
+// A script has the commands in commands_test.go. It must treat every binary alike, and check a result.
 // It starts its own node, which is stopped when the script ends:
 //
 //	exec holdfast dev --temporary &

@@ -30,6 +30,9 @@ const (
 
 const scriptTimeout = 3 * time.Minute
 
+// scriptWithRelease is a released script that needs $RELEASE. No other gets it.
+const scriptWithRelease = "testdata/mcp-command-results.txtar"
+
 // guards P11
 func TestCompatScripts(t *testing.T) {
 	suite.Mark(t, suite.Upgrade)
@@ -40,10 +43,19 @@ func TestCompatScripts(t *testing.T) {
 	needRoot(t)
 	dir := t.TempDir()
 	newBinary := sync.OnceValues(func() (string, error) { return cluster.Built(dir, false) })
+	released := filepath.Join(baseline(t, "source"), "chaos/compat")
 	for _, s := range readScripts(t) {
 		t.Run(s.name(), func(t *testing.T) {
 			t.Parallel()
-			checkScript(t, s, newBinary)
+			_, err := os.Stat(filepath.Join(released, s.path))
+			isNew := err != nil
+			if isNew {
+				checkCanFail(t, s)
+			}
+			checkOnNewBinary(t, s, newBinary)
+			if isNew || os.Getenv("FULL") != "" { // otherwise neither the script nor its releases have changed
+				checkOnReleases(t, s)
+			}
 		})
 	}
 }
@@ -66,10 +78,7 @@ func needRoot(t *testing.T) {
 	}
 }
 
-func checkScript(t *testing.T, s script, newBinary func() (string, error)) {
-	if len(s.passes) == 0 {
-		t.Fatal(`it lacks a line such as "# passes: 0.10.0"`)
-	}
+func checkOnNewBinary(t *testing.T, s script, newBinary func() (string, error)) {
 	t.Run("new", func(t *testing.T) {
 		binary, err := newBinary()
 		if err != nil {
@@ -77,6 +86,12 @@ func checkScript(t *testing.T, s script, newBinary func() (string, error)) {
 		}
 		mustPass(t, s, binary, "")
 	})
+}
+
+func checkOnReleases(t *testing.T, s script) {
+	if len(s.passes) == 0 {
+		t.Fatal(`it lacks a line such as "# passes: 0.10.0"`)
+	}
 	for _, release := range s.passes {
 		t.Run(release, func(t *testing.T) { mustPass(t, s, releasedBinary(t, release), release) })
 	}
@@ -109,8 +124,13 @@ func failedLine(out []byte) int {
 
 // runInPrivateNetwork lets a script use default ports, and keeps its traffic on the machine.
 func runInPrivateNetwork(t *testing.T, s script, binary, release string) ([]byte, error) {
-	cmd := exec.CommandContext(t.Context(), "unshare", "--net", "sh", "-c", `ip link set lo up && exec "$@"`, "sh",
-		os.Args[0], "-test.v", "-test.timeout="+scriptTimeout.String(), "-test.run=^TestCompatScripts$")
+	return runUnshared(t, s, binary, release, scriptTimeout)
+}
+
+func runUnshared(t *testing.T, s script, binary, release string, timeout time.Duration, flags ...string) ([]byte, error) {
+	args := append(flags, "--net", "sh", "-c", `ip link set lo up && exec "$@"`, "sh",
+		os.Args[0], "-test.v", "-test.timeout="+timeout.String(), "-test.run=^TestCompatScripts$")
+	cmd := exec.CommandContext(t.Context(), "unshare", args...)
 	cmd.Env = append(os.Environ(), scriptEnv+"="+s.path, binaryEnv+"="+binary, releaseEnv+"="+release)
 	return cmd.CombinedOutput()
 }
@@ -132,7 +152,9 @@ func runHere(t *testing.T, path string) {
 			e.Setenv("HOME", filepath.Join(private, "home"))
 			e.Setenv("XDG_RUNTIME_DIR", filepath.Join(private, "run"))
 			e.Setenv("TMPDIR", private)
-			e.Setenv("RELEASE", os.Getenv(releaseEnv))
+			if path == scriptWithRelease {
+				e.Setenv("RELEASE", os.Getenv(releaseEnv))
+			}
 			return os.Mkdir(e.Getenv("HOME"), 0o700)
 		},
 	})

@@ -12,6 +12,7 @@ import (
 // script is a file in testdata, with its directives.
 type script struct {
 	path    string
+	text    string
 	passes  []string
 	fails   map[string]int // by release: the line of the directive
 	entries []string
@@ -20,7 +21,7 @@ type script struct {
 func (s script) name() string { return strings.TrimSuffix(filepath.Base(s.path), ".txtar") }
 
 func parseScript(path string, text []byte) script {
-	s := script{path: path, fails: map[string]int{}}
+	s := script{path: path, text: string(text), fails: map[string]int{}}
 	for i, line := range strings.Split(string(txtar.Parse(text).Comment), "\n") {
 		directive, value, _ := strings.Cut(line, ": ")
 		switch directive {
@@ -31,12 +32,13 @@ func parseScript(path string, text []byte) script {
 				s.fails[release] = i + 1
 			}
 		case "# entry":
-			s.entries = append(s.entries, strings.TrimSpace(value))
+			s.entries = append(s.entries, plainText(value))
 		}
 	}
 	return s
 }
 
+// readScripts leaves out those that are retired.
 func readScripts(t *testing.T) []script {
 	t.Helper()
 	paths, err := filepath.Glob("testdata/*.txtar")
@@ -49,7 +51,10 @@ func readScripts(t *testing.T) []script {
 		if err != nil {
 			t.Fatal(err)
 		}
-		scripts = append(scripts, parseScript(path, text))
+		s := parseScript(path, text)
+		if _, isRetired := retired[s.name()]; !isRetired {
+			scripts = append(scripts, s)
+		}
 	}
 	return scripts
 }
