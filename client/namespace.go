@@ -32,9 +32,11 @@ type Quota struct {
 	// Unlike the other fields, a nil Devices makes SetQuota keep the limits. An empty one removes them.
 	Devices *Devices `json:"devices,omitempty" doc:"Units of all running tasks, by kind; further tasks wait"`
 
-	// A nil Borrow or Reclaim makes SetQuota keep the setting.
+	// A nil Borrow, Reclaim or DefaultAwaitBackground makes SetQuota keep the setting.
 	Borrow  *bool `json:"borrow,omitempty" doc:"Let preemptible tasks exceed the quota, on capacity that nobody else wants; default false"`
 	Reclaim *bool `json:"reclaim,omitempty" doc:"Let preemptible tasks within the quota preempt those of namespaces that are beyond theirs; default false"`
+
+	DefaultAwaitBackground *bool `json:"default_await_background,omitempty" doc:"Give await_background to each new task without kill_background; default false"`
 }
 
 // NamespaceUsage is what counts against a Quota.

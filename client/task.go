@@ -47,7 +47,8 @@ type TaskSpec struct {
 	RetryMemoryBytes int64 `json:"retry_memory_bytes,omitempty" minimum:"0" doc:"A task that is killed for memory runs again with twice as much, up to this, without using a retry"`
 	Resume           bool  `json:"resume,omitempty" doc:"Start each attempt with the outputs that the last one stored, in place of inputs of the same names"`
 
-	AwaitBackground bool `json:"await_background,omitempty" doc:"When the command exits, give busy background processes up to 5s before they are killed; by default only its filters get that time"`
+	AwaitBackground bool `json:"await_background,omitempty" doc:"When the command exits, give busy background processes up to 5s before they are killed; by default only its filters get that time, unless the namespace has default_await_background"`
+	KillBackground  bool `json:"kill_background,omitempty" doc:"When the command exits, let only its filters finish, even if the namespace has default_await_background"`
 
 	HostAccount bool     `json:"host_account,omitempty" doc:"Run as the host account that an admin has bound to the submitter, with its groups, USER and HOME. Mounts are used as that person; native tasks only"`
 	Hide        []string `json:"hide,omitempty" maxItems:"8" doc:"With host_account, directories of the host that the mounts show as empty, besides the CLI's own in the home"`

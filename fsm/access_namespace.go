@@ -87,6 +87,9 @@ func (c *PutNamespace) validate() error {
 }
 
 func (c *PutNamespace) featureLevel() uint32 {
+	if c.Quota.DefaultAwaitBackground {
+		return backgroundLevel
+	}
 	if c.Quota.Reclaim || c.Quota.SeparateGPUs != "" {
 		return publicPreemptionLevel
 	}

@@ -286,3 +286,6 @@ const ManyGroupsLevel = 12
 // KeepRevokedLevel is the feature level from which a portable snapshot names its cluster, and every
 // leader honours RestoreOptions.KeepRevoked.
 const KeepRevokedLevel = 12
+
+// backgroundLevel is the feature level of Quota.DefaultAwaitBackground.
+const backgroundLevel = 12

@@ -228,6 +228,9 @@ type Spec struct {
 	AwaitBackground bool `cbor:"480,keyasint,omitempty" level:"11,await_background"`
 
 	RunAs *RunAs `cbor:"490,keyasint,omitempty" level:"11,host_account"`
+
+	// KillBackground declines Quota.DefaultAwaitBackground.
+	KillBackground bool `cbor:"500,keyasint,omitempty" level:"12,kill_background"`
 }
 
 // ForBuild reports whether the spec is that of an image build's workspace.

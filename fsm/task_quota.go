@@ -29,6 +29,14 @@ type Quota struct {
 
 	// SeparateGPUs is the part of Devices that does not count against the limit of "gpu". The state sets it.
 	SeparateGPUs Devices `cbor:"441,keyasint,omitempty"`
+
+	DefaultAwaitBackground bool `cbor:"500,keyasint,omitempty"` // of Spec.AwaitBackground
+}
+
+// AwaitsBackground returns a spec's AwaitBackground, or else the namespace's default.
+func (q Quota) AwaitsBackground(spec *Spec) bool {
+	takesDefault := !spec.KillBackground && spec.Workspace == ""
+	return spec.AwaitBackground || takesDefault && q.DefaultAwaitBackground
 }
 
 // CapPriority returns what a priority counts as in the namespace.
@@ -55,12 +63,14 @@ func (q Quota) CapGrace(grace time.Duration) time.Duration {
 	return min(grace, q.MaxGrace)
 }
 
-// ApplyCaps lowers a stored spec to the caps that its namespace has now.
+// ApplyCaps lowers a stored spec to the caps that its namespace has now. It also applies the
+// default for background processes, so that an old schedule needs no edit.
 func ApplyCaps(r Reader, spec *Spec) {
 	n, _ := FindNamespace(r, NamespaceName(spec.Shape.Namespace))
 	spec.Shape.Priority = n.Quota.CapPriority(spec.Shape.Priority)
 	spec.MaxCPUMillis = n.Quota.CapMaxCPU(spec)
 	spec.KillGrace = n.Quota.CapGrace(spec.KillGrace)
+	spec.AwaitBackground = n.Quota.AwaitsBackground(spec)
 }
 
 // NamespaceUsage is what a namespace's unfinished tasks take. It is derived from

@@ -19,6 +19,7 @@ func capFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 	f.Float64("default-max-cpus", 0, "the --max-cpus of a task that gives none; 0 keeps it to its --cpus, or to 1 without those")
 	f.Float64("max-cpus-ceiling", 0, "highest --max-cpus of a task; 0 is no limit")
 	lostAfter := f.Duration("default-lost-after", 0, "the --lost-after of a task that gives none; 0 goes by its age")
+	await := f.Bool("default-await-background", false, "give --await-background to each new task without --kill-background")
 	grace := f.Duration("max-grace", 0, "longest --grace of a task; 0 is no limit")
 	borrow := f.Bool("borrow", false, "let preemptible tasks exceed the quota, on capacity that nobody else wants")
 	reclaim := f.Bool("reclaim", false, "let preemptible tasks within the quota preempt those of namespaces that are beyond theirs")
@@ -51,6 +52,9 @@ func capFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 		if f.Changed("max-grace") {
 			q.MaxGrace = client.Duration(*grace)
 		}
+		if f.Changed("default-await-background") {
+			q.DefaultAwaitBackground = await
+		}
 		if f.Changed("borrow") {
 			q.Borrow = borrow
 		}
@@ -74,6 +78,9 @@ func describeCaps(q client.Quota) string {
 	}
 	if q.DefaultLostAfter > 0 {
 		caps = append(caps, fmt.Sprintf("lost-after %v by default", time.Duration(q.DefaultLostAfter)))
+	}
+	if q.DefaultAwaitBackground != nil && *q.DefaultAwaitBackground {
+		caps = append(caps, "await-background by default")
 	}
 	if q.MaxGrace > 0 {
 		caps = append(caps, fmt.Sprintf("grace up to %v", time.Duration(q.MaxGrace)))

@@ -20,7 +20,7 @@ var flagGroups = []struct{ title, flags string }{
 	{"Program", "image image-secret no-entrypoint writable user runtime docker env work-dir stdin"},
 	{"Files", "input files-from max-tree-bytes follow-links output optional-output output-to overwrite disk scratch keep volume mount host-account"},
 	{"Network and secrets", "allow-host deny-address credential network use-secret secret-env secret"},
-	{"Limits", "cpus max-cpus cpu-millis memory gpus device pids open-files file-watches timeout cpu-time grace await-background output-limit on-output-limit io-read io-write io-weight"},
+	{"Limits", "cpus max-cpus cpu-millis memory gpus device pids open-files file-watches timeout cpu-time grace await-background kill-background output-limit on-output-limit io-read io-write io-weight"},
 	{"Arrays and dependencies", "array each-line each-row separator header-line each-input key null batch max-parallel max-failures after after-any after-each input-from reuse reusable dry-run"},
 	{"Scheduling and retries", "priority preemptible constraint ability placement queue-timeout retry retry-backoff retry-on retry-memory resume on-lost lost-after"},
 }

@@ -85,13 +85,14 @@ func (s *Routes) setQuota(ctx context.Context, c *core.Call, in *core.NameBodyIn
 	// A client that does not know the caps must not remove them.
 	old, _ := fsm.FindNamespace(s.state, in.Name)
 	quota := client.Quota{
-		MaxPriority:         old.Quota.MaxPriority,
-		DefaultMaxCPUMillis: old.Quota.DefaultMaxCPUMillis,
-		MaxCPUCeilingMillis: old.Quota.MaxCPUCeilingMillis,
-		DefaultLostAfter:    client.Duration(old.Quota.DefaultLostAfter),
-		MaxGrace:            client.Duration(old.Quota.MaxGrace),
-		Borrow:              new(old.Quota.Borrow),
-		Reclaim:             new(old.Quota.Reclaim),
+		MaxPriority:            old.Quota.MaxPriority,
+		DefaultMaxCPUMillis:    old.Quota.DefaultMaxCPUMillis,
+		MaxCPUCeilingMillis:    old.Quota.MaxCPUCeilingMillis,
+		DefaultLostAfter:       client.Duration(old.Quota.DefaultLostAfter),
+		MaxGrace:               client.Duration(old.Quota.MaxGrace),
+		Borrow:                 new(old.Quota.Borrow),
+		Reclaim:                new(old.Quota.Reclaim),
+		DefaultAwaitBackground: new(old.Quota.DefaultAwaitBackground),
 	}
 	if p := core.Decode(in.RawBody, &quota); p != nil {
 		return nil, p
@@ -133,6 +134,7 @@ func storedQuota(q client.Quota, prefix string) (fsm.Quota, *problem.Error) {
 		QueuedTasks: q.QueuedTasks, CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Weight: q.Weight, MaxPriority: q.MaxPriority,
 		DefaultMaxCPUMillis: q.DefaultMaxCPUMillis, MaxCPUCeilingMillis: q.MaxCPUCeilingMillis, DefaultLostAfter: time.Duration(q.DefaultLostAfter),
 		MaxGrace: time.Duration(q.MaxGrace), Devices: devices, Borrow: q.Borrow != nil && *q.Borrow, Reclaim: q.Reclaim != nil && *q.Reclaim,
+		DefaultAwaitBackground: q.DefaultAwaitBackground != nil && *q.DefaultAwaitBackground,
 	}, f.Problem()
 }
 
@@ -156,5 +158,6 @@ func showQuota(q fsm.Quota) client.Quota {
 		QueuedTasks: q.QueuedTasks, CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Weight: q.Weight, MaxPriority: q.MaxPriority,
 		DefaultMaxCPUMillis: q.DefaultMaxCPUMillis, MaxCPUCeilingMillis: q.MaxCPUCeilingMillis, DefaultLostAfter: client.Duration(q.DefaultLostAfter),
 		MaxGrace: client.Duration(q.MaxGrace), Devices: display.Devices(q.Devices).OrNil(), Borrow: omitIfOff(q.Borrow), Reclaim: omitIfOff(q.Reclaim),
+		DefaultAwaitBackground: omitIfOff(q.DefaultAwaitBackground),
 	}
 }

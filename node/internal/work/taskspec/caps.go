@@ -1,6 +1,8 @@
 package taskspec
 
 import (
+	"slices"
+
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/problem"
@@ -77,6 +79,9 @@ func holdToCaps(n fsm.Namespace, spec *fsm.Spec, prefix string) *problem.Error {
 	}
 	if most := n.Quota.CapGrace(spec.KillGrace); most < spec.KillGrace {
 		return problem.InvalidAt(prefix+"timeouts.grace", "is %v, but namespace %s allows at most %v: lower --grace, or ask an admin to raise the namespace's --max-grace", spec.KillGrace, n.Name, most)
+	}
+	if !slices.Equal(spec.Command, []string{WorkspaceCommand}) {
+		spec.AwaitBackground = n.Quota.AwaitsBackground(spec)
 	}
 	if spec.Shape.LostAfter == 0 {
 		spec.Shape.LostAfter = n.Quota.DefaultLostAfter

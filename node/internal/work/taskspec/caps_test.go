@@ -81,3 +81,22 @@ func TestDockerGetsALongerGraceWithinTheCap(t *testing.T) {
 		}
 	}
 }
+
+func TestNamespaceAwaitsBackgroundProcessesOfTasks(t *testing.T) {
+	for name, c := range map[string]struct {
+		spec            fsm.Spec
+		byDefault, want bool
+	}{
+		"no default":         {},
+		"a task that asks":   {spec: fsm.Spec{AwaitBackground: true}, want: true},
+		"the default":        {byDefault: true, want: true},
+		"one that declines":  {spec: fsm.Spec{KillBackground: true}, byDefault: true},
+		"a new workspace":    {spec: fsm.Spec{Command: []string{WorkspaceCommand}}, byDefault: true},
+		"a stored workspace": {spec: fsm.Spec{Workspace: "w"}, byDefault: true},
+	} {
+		p := holdToCaps(fsm.Namespace{Quota: fsm.Quota{DefaultAwaitBackground: c.byDefault}}, &c.spec, "")
+		if p != nil || c.spec.AwaitBackground != c.want {
+			t.Errorf("%s: %v, %v", name, c.spec.AwaitBackground, p)
+		}
+	}
+}

@@ -24,12 +24,17 @@ func showKeepTmp(spec *fsm.Spec, t *client.TaskSpec) {
 	t.KeepTmp = spec.KeepTmp
 }
 
-func convertAwaitBackground(t *client.TaskSpec, spec *fsm.Spec, _ *problem.Faults) {
+func convertAwaitBackground(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	spec.AwaitBackground = t.AwaitBackground
+	spec.KillBackground = t.KillBackground
+	if t.AwaitBackground && t.KillBackground {
+		f.Add("kill_background", "cannot be combined with await_background: choose one")
+	}
 }
 
 func showAwaitBackground(spec *fsm.Spec, t *client.TaskSpec) {
 	t.AwaitBackground = spec.AwaitBackground
+	t.KillBackground = spec.KillBackground
 }
 
 func convertBuild(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {

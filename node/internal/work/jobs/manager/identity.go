@@ -20,6 +20,7 @@ func work(spec *fsm.Spec) *fsm.Spec {
 	w.Name, w.Element, w.Items, w.InputTimes, w.Resume = "", nil, nil, nil, false
 	w.PIDs, w.OpenFiles, w.FileWatches, w.MaxCPUMillis, w.IO = 0, 0, 0, 0, nil
 	w.DiskBytes, w.CPUTimeLimit, w.KillGrace, w.OutputLimitBytes, w.OnOutputLimit = 0, 0, 0, 0, 0
+	w.KillBackground = false // AwaitBackground says what it led to
 	if spec.Image != nil {
 		w.Image = &fsm.Image{Digest: spec.Image.Digest}
 	}

@@ -109,6 +109,9 @@ func (m *Manager) describeLaunch(c *Request, l *workspace.Launch, t *client.Task
 	if t.AwaitBackground {
 		return problem.InvalidAt("body.spec.await_background", "is only for tasks: a workspace keeps its background processes")
 	}
+	if t.KillBackground {
+		return problem.InvalidAt("body.spec.kill_background", "is only for tasks: a workspace keeps its background processes")
+	}
 	if t.HostAccount {
 		return problem.InvalidAt("body.spec.host_account", "is only for tasks: others can be given a workspace, its forks and its saves")
 	}
