@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-const upgradeNotes = "../../docs/upgrades.md"
+const upgradeNotes = "../../docs/operate/upgrades.md"
 
 // retired lists the released scripts that no longer run, because they passed although their use was broken.
 // Each cites the heading of its break in the notes on upgrades.
