@@ -3,7 +3,7 @@
 GO          ?= go
 BIN         := bin/holdfast
 # Tests that make test leaves out. Lint covers them.
-TAGS        := chaos,interop,gvisor,bench
+TAGS        := chaos,interop,gvisor,bench,vm
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 PREFIX      ?= /usr/local
@@ -140,7 +140,7 @@ interop-ci: deps build ## Run one short case each with E2B's SDK, Snakemake and 
 
 .PHONY: test-v2
 test-v2: build gvisor ## Run the sandbox's tests in a virtual machine with cgroup v2 (all of them: V2FLAGS=)
-	CGO_ENABLED=0 $(GO) test -c -trimpath -tags gvisor -o bin/v2/ ./sandbox ./sandbox/cgroup ./sandbox/guest
+	CGO_ENABLED=0 $(GO) test -c -trimpath -tags gvisor,vm -o bin/v2/ ./sandbox ./sandbox/cgroup ./sandbox/guest
 	.ci/vm .ci/v2 $(V2FLAGS)
 
 .PHONY: test-gpu

@@ -50,7 +50,7 @@ func mountAt(t *testing.T, source, point, fsType string, flags uintptr, options 
 	}
 	err := unix.Mount(source, point, fsType, flags, options)
 	if err == unix.ENODEV {
-		t.Skipf("this kernel has no %s", fsType)
+		skipOutsideCI(t, fsType, err)
 	}
 	mustDo(t, err)
 	t.Cleanup(func() { mustDo(t, unix.Unmount(point, unix.MNT_DETACH)) })
@@ -253,28 +253,4 @@ func TestSubmountsThatAreLeftOut(t *testing.T) {
 		}
 		expect(t, top, `grep -c ' /p[ /]' /proc/self/mountinfo`, fmt.Sprintln(maxAccountMounts), "mount it by itself) and 1 more")
 	})
-}
-
-func TestOnlyActiveAutomountsAreIncluded(t *testing.T) {
-	suite.Mark(t, suite.CgroupV2) // that machine's kernel has autofs
-	if repeatedWithPrivateMounts(t) {
-		return
-	}
-	r := accountRuntime(t)
-	a, _ := accountWithHome(t)
-	top := diskDir(t)
-	requests, kernel, err := os.Pipe()
-	mustDo(t, err)
-	defer closeFiles([]*os.File{requests, kernel})
-	mountAt(t, "map", top+"/sub", "autofs", 0, fmt.Sprintf("fd=%d,minproto=5,maxproto=5,indirect", kernel.Fd()))
-	mustDo(t, os.Mkdir(top+"/sub/idle", 0o755), os.Mkdir(top+"/sub/active", 0o755))
-	mountAt(t, "tmpfs", top+"/sub/active", "tmpfs", 0, "")
-	spec := shell(`ls -A /p/sub; touch /p/sub/result || echo refused; touch /p/sub/active/result`)
-	spec.Account, spec.Mounts = a, []Mount{{Source: top, Target: "/p", Writable: true}}
-	if o := runSpec(t, r, spec); o.stdout != "active\nrefused\n" || !strings.Contains(o.Message, "idle automounts") {
-		t.Errorf("%s", o)
-	}
-	if got := ownerOnHost(t, top+"/sub/active/result"); got != a.user() {
-		t.Errorf("the file belongs to %v", got)
-	}
 }
