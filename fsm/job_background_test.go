@@ -24,3 +24,9 @@ func TestDefaultForBackgroundProcessesNeedsItsLevel(t *testing.T) {
 		t.Errorf("it needs level %d", got)
 	}
 }
+
+func TestWorkspaceGetsNoDefaultForBackgroundProcesses(t *testing.T) {
+	if (Quota{DefaultAwaitBackground: true}).AwaitsBackground(&Spec{Workspace: "dev"}) {
+		t.Error("it got a setting that is only for tasks")
+	}
+}
