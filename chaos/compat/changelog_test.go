@@ -156,3 +156,10 @@ func TestRewrittenEntryIsFound(t *testing.T) {
 		}
 	}
 }
+
+func TestEntryCopiedToAnotherReleaseIsFound(t *testing.T) {
+	const older = "## 0.9.0\n- Jobs run.\n"
+	if got := rewrittenEntries("## Unreleased\n"+older, "## 0.10.0\n- Jobs run.\n"+older); len(got) != 1 {
+		t.Errorf("%q", got)
+	}
+}

@@ -53,3 +53,9 @@ func TestEvasionsAreFound(t *testing.T) {
 		}
 	}
 }
+
+func TestIndentedEvasionIsFound(t *testing.T) {
+	if got := evasionsOf(script{text: "\tstop"}); len(got) != 1 {
+		t.Errorf("%q", got)
+	}
+}
