@@ -46,3 +46,13 @@ func TestTable(t *testing.T) {
 		}
 	}
 }
+
+func TestBindMountOfADirectoryWithASpace(t *testing.T) {
+	table := newTable([]*procfs.MountInfo{
+		{MountID: 1, MajorMinorVer: "8:1", Root: "/", MountPoint: "/"},
+		{MountID: 2, ParentID: 1, MajorMinorVer: "8:1", Root: `/home/a\040b`, MountPoint: "/alias"},
+	})
+	if got, want := table.Locate("/alias/.config"), table.Locate("/home/a b/.config"); got != want {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
