@@ -98,3 +98,12 @@ func TestStaleBindingIsNamedWhereTheHostKnowsBoth(t *testing.T) {
 		}
 	}
 }
+
+func TestFindingEndsWhenTheHostForgetsTheAccount(t *testing.T) {
+	useDirectory(t, "exit 1")
+	b := &binding{account: fsm.HostAccount{Name: "bob", UID: 4002}, stale: []string{"user:bob in group 4100"}}
+	b.check(t.Context())
+	if len(b.stale) > 0 {
+		t.Errorf("it still names %q", b.stale)
+	}
+}
