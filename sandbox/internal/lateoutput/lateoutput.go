@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -125,6 +126,7 @@ func (w *Watcher) await(ctx context.Context, r Remains, hasFilter func(pids []in
 	atExit := w.copied.Load()
 	copied := atExit
 	var cpu cpuWatch
+	var wereQuiet []int // the processes of the last round, if it was quiet
 	var spent, idle, silent, excused time.Duration
 	last := time.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, maxPause) {
@@ -136,8 +138,15 @@ func (w *Watcher) await(ctx context.Context, r Remains, hasFilter func(pids []in
 		filtering := hasFilter(pids)
 		// A filter that is still starting has no pipe as its input yet.
 		computing := cpu.busy(pids)
-		if !open && !filtering && !computing {
+		quiet := !open && !filtering && !computing
+		// A background script looks quiet for a moment between two of its commands.
+		confirmed := r.OnlyFilters || len(pids) == 0 || slices.Equal(pids, wereQuiet)
+		if quiet && confirmed {
 			return ""
+		}
+		wereQuiet = nil
+		if quiet {
+			wereQuiet = pids
 		}
 		// If this process was stopped or starved, so probably were the others.
 		step := min(time.Since(last), idleAfter/2)

@@ -66,3 +66,18 @@ func TestWait(t *testing.T) {
 		})
 	}
 }
+
+func TestAwaitedScriptIsNotIdleBetweenItsCommands(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const commands, exited = 3, 1 << 30 // no process has such an ID
+		looks := 0
+		processes := func() []int {
+			looks++
+			return []int{exited + min(looks, commands)}
+		}
+		new(Watcher).awaitAll(t.Context(), Remains{Processes: processes, ToKill: true})
+		if looks != commands+1 {
+			t.Errorf("it looked %d times", looks)
+		}
+	})
+}
