@@ -21,8 +21,8 @@ func holdsLine(line string) string { return `test "$(cat o/r)" = ` + line }
 
 const fewTicksFollow = `grep result stdout && test "$(sed -n '/result/,$p' stdout | grep -c tick)" -lt 4`
 
-// toolsImage has the host's programs that backgroundPrograms call, with their libraries.
-const toolsImage = `mkdir -m 755 tools; PATH=/usr/bin:/bin:$PATH
+// hostToolsImage has the host's programs that backgroundPrograms call, with their libraries.
+const hostToolsImage = `mkdir -m 755 tools; PATH=/usr/bin:/bin:$PATH
 programs=$(which bash cat cp date gzip md5sum mkdir mkfifo node python3 rm seq sh sleep sort tail tee timeout touch)
 python=$(python3 -c 'import os; print(os.path.dirname(os.__file__))')
 install -D -t tools/usr/bin $programs; ln -s usr/bin tools/bin
@@ -37,7 +37,7 @@ func TestBackgroundPrograms(t *testing.T) {
 	suite.Mark(t, suite.Full)
 	all := startMachines(t, 1)
 	all.ctx = t.Context()
-	build := exec.CommandContext(t.Context(), "sh", "-ec", toolsImage)
+	build := exec.CommandContext(t.Context(), "sh", "-ec", hostToolsImage)
 	build.Dir = all.dir
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
