@@ -48,7 +48,7 @@ func TestCompatStreams(t *testing.T) {
 	eachReleaseFrom(t, 10, mixedStreams)
 }
 
-func mixedStreams(t *testing.T, released string, _ int) {
+func mixedStreams(t *testing.T, released string, level int) {
 	ctx := bounded(t)
 	c := startReleased(t, ctx, released, cluster.Options{Nodes: 1, Env: []string{smallNode}})
 	for range 2 {
@@ -81,10 +81,14 @@ func mixedStreams(t *testing.T, released string, _ int) {
 		current.checkConnectionLimit(name, limit)
 		current.run("workspace delete", name)
 	}
-	check("old-server-old-worker", oldWorker, 48)
-	check("old-server-new-worker", newWorker, 48)
+	releasedLimit := 200
+	if level == 10 {
+		releasedLimit = 48
+	}
+	check("old-server-old-worker", oldWorker, releasedLimit)
+	check("old-server-new-worker", newWorker, releasedLimit)
 	upgrade(c.Nodes[server])
-	check("new-server-old-worker", oldWorker, 48)
+	check("new-server-old-worker", oldWorker, releasedLimit)
 	check("new-server-new-worker", newWorker, 200)
 	check("new-server", server, 200)
 }
