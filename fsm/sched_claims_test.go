@@ -21,6 +21,7 @@ func (r *rig) onlyClaim() ClaimView {
 func TestOrderOfVictims(t *testing.T) {
 	want := []Holding{
 		{Task: 1, StartedAt: 1, Loan: Loan{Priority: 90, Excess: Resources{CPUMillis: 1}}},
+		{Task: 6, StartedAt: 5, Loan: Loan{Shape: &Shape{Priority: 50}, Excess: Resources{CPUMillis: 1}}},
 		{Task: 2, StartedAt: 2, Loan: Loan{Priority: 0}},
 		{Task: 3, StartedAt: 4, Loan: Loan{Priority: 1}},
 		{Task: 5, StartedAt: 3, Loan: Loan{Priority: 1}},

@@ -61,7 +61,19 @@ func (l *Loan) Protection() int {
 
 // CompareVictims is negative if the first attempt should be preempted before the second.
 func CompareVictims(a, b Holding) int {
-	return cmp.Or(cmp.Compare(a.Loan.Protection(), b.Loan.Protection()), cmp.Compare(b.StartedAt, a.StartedAt), cmp.Compare(b.Task, a.Task))
+	return cmp.Or(
+		cmp.Compare(a.Loan.Protection(), b.Loan.Protection()),
+		cmp.Compare(a.Loan.borrowerPriority(), b.Loan.borrowerPriority()),
+		cmp.Compare(b.StartedAt, a.StartedAt),
+		cmp.Compare(b.Task, a.Task))
+}
+
+// borrowerPriority orders borrowers, whose Priority is always zero.
+func (l *Loan) borrowerPriority() uint8 {
+	if !l.Borrowed() || l.Shape == nil {
+		return 0
+	}
+	return l.Shape.Priority
 }
 
 // protect sets a loan's Priority and Excess. A priority does not protect the tasks of a

@@ -83,6 +83,16 @@ func (s *State) ReadySince(id TaskID) (unixNano int64, ok bool) {
 	return 0, false
 }
 
+// HalfQueueTimeoutAt returns when a ready task will have used half of its queue timeout, if it has one.
+func (s *State) HalfQueueTimeoutAt(id TaskID) (unixNano int64, ok bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if t := s.m.tasks.get(id); t != nil && t.ready && t.queueTimeout() > 0 {
+		return t.dueAt - t.waited + int64(t.queueTimeout()/2), true
+	}
+	return 0, false
+}
+
 // Content is an image or input that a node caches when it runs a task.
 type Content struct {
 	Key   string
