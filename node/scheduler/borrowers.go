@@ -1,9 +1,17 @@
 package scheduler
 
-import "holdfast/fsm"
+import (
+	"math"
+	"slices"
+
+	"holdfast/fsm"
+)
 
 // A preemptible class that would exceed its quota goes behind all others. Among those it has its
 // usual turn, and reserves a worker as any large task does.
+
+// maxRivalClasses bounds the classes of a namespace that fitsBesideRivals looks at.
+const maxRivalClasses = 16
 
 // putLast moves the class whose turn it is behind the others if it has to, and reports whether it did.
 func (p *planner) putLast(class *pending) (moved bool) {
@@ -36,6 +44,33 @@ func (p *planner) keepsQuotaForBorrower(t *tenant) bool {
 		t.keepsQuota = len(p.tenants) == 1 || t.Quota.OwnHeadroom(p.expectedUsage(w), w.shape) > 0
 	}
 	return t.keepsQuota
+}
+
+// fitsBesideRivals reports whether a borrower can expect to fit on a worker although waiting tasks
+// come within their quotas as that empties. Its reservation would not hold those back.
+func (p *planner) fitsBesideRivals(w *waiter, on *worker, later *fsm.WorkerView) bool {
+	if len(p.tenants) == 1 || w.user.tenant.Quota.OwnHeadroom(p.expectedUsage(w), w.shape) > 0 {
+		return true // see keepsQuotaForBorrower
+	}
+	ending := slices.DeleteFunc(p.past.state.HoldingsOn(on.ID), func(h fsm.Holding) bool { return h.StartedAt < p.cutoff(w) || p.ending[h.Task] })
+	left := *later
+	for _, t := range p.tenants {
+		p.checks++
+		usage := t.Usage
+		for _, h := range ending {
+			if h.Shape.Namespace == t.Name {
+				usage = usage.With(h.Shape, -1)
+			}
+		}
+		for _, c := range t.queued {
+			count := int64(min(t.Quota.OwnHeadroom(usage, c.Shape), len(c.Tasks)))
+			if count > 0 && c.Shape != w.shape && on.hasRoomIn(later, c.Shape) && on.Suits(c.Shape) {
+				left.Take(c.Shape.Reservation(), count)
+				usage = usage.With(c.Shape, count)
+			}
+		}
+	}
+	return on.hasRoomIn(&left, w.shape)
 }
 
 // expectedUsage is that of a task's namespace once the attempts that are likely to end have.
@@ -82,12 +117,34 @@ func (p *planner) noteReturn(l *fsm.Loan) {
 	}
 }
 
-// protectionOf is fsm.Loan.Protection after the victims so far and some more.
+// protection refines fsm.Loan.Protection as fsm.CompareVictims does: borrowers differ by priority.
+func protection(l *fsm.Loan) int {
+	if l.Borrowed() {
+		return int(l.Shape.Priority)
+	}
+	return math.MaxUint8 + l.Protection()
+}
+
+// asWithinQuotas orders candidates as victims once no namespace borrows.
+func asWithinQuotas(candidates []fsm.Holding) []fsm.Holding {
+	if len(candidates) == 0 || !candidates[0].Loan.Borrowed() {
+		return candidates
+	}
+	repaid := func(h fsm.Holding) fsm.Holding {
+		if h.Loan.Borrowed() {
+			h.Loan = *withinQuota(h.Loan)
+		}
+		return h
+	}
+	return slices.SortedFunc(slices.Values(candidates), func(a, b fsm.Holding) int { return fsm.CompareVictims(repaid(a), repaid(b)) })
+}
+
+// protectionOf is protection after the victims so far and some more.
 func (p *planner) protectionOf(l fsm.Loan, more []*fsm.Holding) int {
 	if l.Borrowed() && !p.repays(&l, more) {
-		return withinQuota(l).Protection()
+		return protection(withinQuota(l))
 	}
-	return l.Protection()
+	return protection(&l)
 }
 
 // staysPreemptible is false if a task could stop a loan only as a borrower, and the reports that

@@ -38,7 +38,8 @@ func (p *planner) freeWorkersFor(class *pending, claimed fsm.NodeID) (free []int
 	p.examined += len(p.workers)
 	for at := range p.workers {
 		w := &p.workers[at]
-		if w.ID != claimed && !w.awaited && w.fits(class.shape) && w.Suits(class.shape) {
+		unsafe := takesFromWorkspaces(class.shape) && w.endangers(class.shape, w.unreservedByTasks())
+		if w.ID != claimed && !w.awaited && !w.clearing && !unsafe && w.fits(class.shape) && w.Suits(class.shape) {
 			free = append(free, at)
 		}
 	}

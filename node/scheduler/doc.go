@@ -20,12 +20,14 @@
 // If they are in its way, the plan has an fsm.Claim with victims for it (victims.go), on the
 // worker where those are cheapest (harm.go). It still takes a worker that becomes free
 // (claimants.go), and what it has taken is not lent again at once (retaken.go). Preemptible
-// tasks beyond their quota go last (borrowers.go).
+// tasks beyond their quota go last (borrowers.go). One that cannot start lets its user's
+// ordinary tasks pass (passing.go).
 //
 // Durable workspaces reserve next to nothing. They are placed by what nodes really use
 // (workspaces.go), which the leader measures and the Loop adds its own placements to
 // (usage.go). A Shedder picks those that should leave a full node (shed.go). A node that
-// lacks their image is passed over while it fetches that (images.go).
+// lacks their image is passed over while it fetches that (images.go). An ordinary task waits
+// rather than cost them their processes (fragile.go), and displaces those that lose none (displace.go).
 //
 // Loop plans whenever the state changed in a way that could matter, with
 // one batch of assignments in flight at a time, so that each plan sees the

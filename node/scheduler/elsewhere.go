@@ -21,15 +21,15 @@ const (
 
 // pickElsewhere is pick among the workers that a class's next task does not avoid. It also
 // reports whether the task avoids the worker that would otherwise be chosen.
-func (p *planner) pickElsewhere(class *pending) (chosen choice, avoids bool) {
-	task, open := class.tasks[0].ID, p.groupOf(class).open
-	chosen = p.pick(class, open)
+func (p *planner) pickElsewhere(class *pending, among []int) (chosen choice, avoids bool) {
+	task := class.tasks[0].ID
+	chosen = p.pick(class, among)
 	if chosen.at < 0 {
 		return chosen, false
 	}
 	if avoided := p.avoidedBy(task); avoided[p.workers[chosen.at].ID] {
 		p.validFor = min(p.validFor, avoidRecheck)
-		chosen, avoids = p.pickOther(class, chosen, avoided), true
+		chosen, avoids = p.pickOther(class, among, chosen, avoided), true
 	}
 	if chosen.at < 0 || !p.lacksOnlyGoodUnits(class, &p.workers[chosen.at]) {
 		return chosen, avoids
@@ -43,10 +43,10 @@ func (p *planner) pickElsewhere(class *pending) (chosen choice, avoids bool) {
 }
 
 // pickOther replaces the choice of a worker that a task avoids.
-func (p *planner) pickOther(class *pending, first choice, avoided map[fsm.NodeID]bool) choice {
+func (p *planner) pickOther(class *pending, among []int, first choice, avoided map[fsm.NodeID]bool) choice {
 	task := class.tasks[0].ID
 	without := func(unwanted func(fsm.NodeID) bool) choice {
-		return p.pick(class, slices.DeleteFunc(slices.Clone(class.group.open), func(i int) bool { return unwanted(p.workers[i].ID) }))
+		return p.pick(class, slices.DeleteFunc(slices.Clone(among), func(i int) bool { return unwanted(p.workers[i].ID) }))
 	}
 	preempts := func(c choice) bool { return p.delayFor(&p.workers[c.at], class.shape) == needsVictims }
 	other := without(func(id fsm.NodeID) bool { return avoided[id] })

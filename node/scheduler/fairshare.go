@@ -24,6 +24,7 @@ type tenant struct {
 
 	borrowers  []*waiter // see keepsQuotaForBorrower
 	keepsQuota bool
+	queued     []fsm.ClassView // up to maxRivalClasses, as before the plan
 }
 
 // use counts an attempt against the quota, or with -1 undoes that.
@@ -66,9 +67,15 @@ func (t *tenant) allows(shape *fsm.Shape) bool { return t.Quota.Headroom(t.Usage
 
 func (t *tenant) next() *pending { return t.line[0].line[0] }
 
-func (t *tenant) Compare(o *tenant) int   { return t.next().Compare(o.next()) }
-func (u *user) Compare(o *user) int       { return u.line[0].Compare(o.line[0]) }
-func (c *pending) Compare(o *pending) int { return c.turn().Compare(o.turn()) }
+func (t *tenant) Compare(o *tenant) int { return t.next().Compare(o.next()) }
+func (u *user) Compare(o *user) int     { return u.line[0].Compare(o.line[0]) }
+
+func (c *pending) Compare(o *pending) int {
+	if c.user == o.user && c.passes != o.passes {
+		return cmp.Compare(oneIf(o.passes), oneIf(c.passes))
+	}
+	return c.turn().Compare(o.turn())
+}
 
 // turn is what decides a task's place in the order of all.
 type turn struct {
@@ -110,6 +117,7 @@ func (p *planner) lineUp() {
 	for _, t := range p.line {
 		for _, u := range t.line {
 			p.addShare(u, &fsm.Shape{})
+			p.noteOutranked(u)
 			heap.Init(&u.line)
 		}
 		heap.Init(&t.line)
@@ -126,7 +134,7 @@ func (p *planner) addShare(u *user, shape *fsm.Shape) {
 // advance moves past some tasks of the class whose turn it is.
 func (p *planner) advance(class *pending, tasks int) {
 	class.tasks = class.tasks[tasks:]
-	class.holds = false
+	class.holds, class.passes = false, false
 	p.reorder(class)
 }
 

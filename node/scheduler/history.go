@@ -23,6 +23,7 @@ const (
 type details interface {
 	Task(fsm.TaskID) (*fsm.TaskView, bool)
 	ReadySince(fsm.TaskID) (int64, bool)
+	HalfQueueTimeoutAt(fsm.TaskID) (int64, bool)
 	HoldingsOn(fsm.NodeID) []fsm.Holding
 	HoldingsIn(namespace string) []fsm.Holding
 	CPULimit(fsm.TaskID) int64
@@ -54,10 +55,14 @@ type history struct {
 
 	retaken  map[site][]retaken
 	detoured map[fsm.TaskID]bool // the tasks that have had their detour
+
+	began     int64                   // the term, in Unix ns
+	deferrals map[*fsm.Shape]deferral // by class
+	clearing  []fsm.NodeID            // see worker.clearing; as of the last plan
 }
 
 func newHistory(state State, usage *Usage) *history {
-	h := &history{usage: usage, turns: map[string]float64{}, cached: map[cacheEntry]int64{}}
+	h := &history{usage: usage, turns: map[string]float64{}, cached: map[cacheEntry]int64{}, deferrals: map[*fsm.Shape]deferral{}}
 	h.state, _ = state.(details)
 	return h
 }

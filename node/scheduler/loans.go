@@ -10,7 +10,7 @@ import (
 // the attempts that it may preempt, so they change neither its turn nor what it reserves. A
 // preemptible task does not see the reservations of tasks that may preempt it, so it fills them.
 
-// memoryRecheck is how soon preemptible tasks get the memory that workspaces have stopped using.
+// memoryRecheck is how soon tasks get the memory that workspaces have stopped using.
 const memoryRecheck = time.Second
 
 // viewpoint decides which loans and reservations a class sees. It names no more than that
@@ -118,9 +118,9 @@ func (p *planner) addLoan(l fsm.Loan) {
 		on.borrowers += int(l.Count)
 		if on.outlook == nil {
 			on.outlook = &outlook[fsm.WorkerView]{after: on.WorkerView}
-			on.leastProtection = l.Protection()
+			on.leastProtection = protection(&l)
 		}
-		on.leastProtection = min(on.leastProtection, l.Protection())
+		on.leastProtection = min(on.leastProtection, protection(&l))
 	}
 	if t != nil {
 		t.lent = t.lent.Plus(l.Shape.Share(), l.Count)

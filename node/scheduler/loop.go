@@ -81,6 +81,7 @@ type Loop struct {
 	inVain  time.Time // the last look behind lastClasses that found nothing; of Run alone
 
 	reservations atomic.Value // []Reservation
+	displaced    atomic.Value // []fsm.TaskID
 }
 
 // NewLoop makes a Loop. It does nothing until Run.
@@ -140,10 +141,16 @@ func (l *Loop) Run(ctx context.Context) {
 	pauses := backoff.Backoff{Min: firstBackoff, Max: lastBackoff}
 	defer l.joining.pause()
 	defer l.reservations.Store([]Reservation(nil))
+	defer l.displaced.Store([]fsm.TaskID(nil))
 	var last time.Time // when the last round began
 	past := newHistory(l.cfg.State, &l.Usage)
 	past.images = l.Images
 	past.barred = l.Barred
+	if past.state != nil {
+		view := l.cfg.State.PlanView(0, 0)
+		past.began = max(view.Now, l.cfg.Now().UnixNano())
+		l.Usage.restart(past.state, view.Workers)
+	}
 	for ctx.Err() == nil {
 		l.joining.begin()
 		select {
@@ -177,6 +184,8 @@ func (l *Loop) Run(ctx context.Context) {
 			again = min(again, early)
 		}
 		l.reservations.Store(round.reservations())
+		l.displaced.Store(round.displaced)
+		past.recordWorkspaceWaits(round)
 		plan := round.plan
 		bounds.Tasks = min(max(2*len(plan), smallRound), largeRound)
 

@@ -33,6 +33,8 @@ type choice struct {
 	use      Use
 	cold     fsm.NodeID // see Images.Placed
 	detour   bool       // it preempts to avoid capacity that is free
+
+	displaces []fsm.TaskID // workspaces that must stop first
 }
 
 // wishes are what may differ between the tasks of a class.

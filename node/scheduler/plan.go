@@ -48,6 +48,12 @@ type planner struct {
 	reserved []*waiter
 	checks   int // see maxReserveChecks
 
+	outranked     []*user // those with user.outranked
+	passingChecks int
+
+	workspaceWaits []Reservation // of the tasks that spare or displace workspaces
+	displaced      []fsm.TaskID
+
 	viewpoint  viewpoint // of workers and tenants
 	loans      []loan
 	claims     []fsm.ClaimView             // in the state
@@ -94,7 +100,14 @@ func newPlanner(view fsm.PlanView, bounds Bounds, past *history) *planner {
 	for i := range p.workers {
 		w := &p.workers[i]
 		w.WorkerView = view.Workers[i]
-		w.workspaces = usage[w.ID]
+		w.occupants = usage[w.ID]
+		w.workspaces = w.occupants.Use
+	}
+	for _, id := range past.clearing {
+		if w := p.workerByID(id); w != nil {
+			w.clearing = true
+			p.validFor = memoryRecheck
+		}
 	}
 	if len(p.users) > 1 {
 		p.total = totalOf(p.workers)
@@ -165,29 +178,54 @@ func (p *planner) try(class *pending) {
 		return
 	}
 	// Quota and capacity only shrink while a plan grows: the rest of the class cannot fit either.
-	if !class.user.tenant.allows(class.shape) || !p.mayFit(class) {
+	if !class.user.tenant.allows(class.shape) {
 		p.setAside(class, len(class.tasks))
 		return
 	}
-	switch chosen, avoids := p.pickElsewhere(class); {
-	case chosen.at >= 0:
-		yields := p.withhold(class, chosen.at)
-		if !yields {
-			yields = p.reserveAgainst(class, chosen.at)
-		}
-		if !yields {
-			p.assign(class, chosen)
-		}
-	case avoids:
-		p.setAside(class, 1) // the tasks behind it may use the workers that it avoids
-	default:
-		if class.shape.Preemptible && p.hasWorkspaces {
-			p.validFor = min(p.validFor, memoryRecheck)
-		}
-		class.group.measure(p.workers)
-		p.examined += len(class.group.open)
-		p.setAside(class, len(class.tasks))
+	chosen, waiting := p.choose(class)
+	if waiting > 0 {
+		p.setAside(class, waiting)
+		return
 	}
+	yields := p.withhold(class, chosen.at)
+	if !yields {
+		yields = p.letPass(class)
+	}
+	if !yields {
+		yields = p.reserveAgainst(class, chosen.at)
+	}
+	switch {
+	case yields:
+	case len(chosen.displaces) > 0:
+		p.displace(class, chosen)
+	default:
+		p.assign(class, chosen)
+	}
+}
+
+// choose returns the worker for a class's next task, or else how many of its next tasks have to wait.
+func (p *planner) choose(class *pending) (chosen choice, waiting int) {
+	chosen.at = -1
+	avoids := false
+	if p.mayFit(class) {
+		chosen, avoids = p.pickElsewhere(class, class.group.open)
+		if chosen.at < 0 && !avoids {
+			class.group.measure(p.workers)
+			p.examined += len(class.group.open)
+		}
+	}
+	if p.hasWorkspaces && p.past.state != nil && takesFromWorkspaces(class.shape) {
+		chosen, waiting = p.besideWorkspaces(class, chosen)
+	}
+	switch {
+	case chosen.at >= 0:
+		return chosen, waiting
+	case avoids:
+		return chosen, 1 // the tasks behind it may use the workers that it avoids
+	case p.hasWorkspaces:
+		p.validFor = min(p.validFor, memoryRecheck)
+	}
+	return chosen, len(class.tasks)
 }
 
 // place adds a class's next task to the plan, and counts it on its worker.
@@ -204,7 +242,10 @@ func (p *planner) place(class *pending, chosen choice) fsm.Assignment {
 		if p.placed == nil {
 			p.placed = map[fsm.TaskID]taskUse{}
 		}
-		p.placed[task.ID] = taskUse{Use: chosen.use, node: w.ID, placedAt: p.now}
+		o := newOccupant(task.ID, class.shape, p.now)
+		w.occupants.limits += o.limit
+		w.occupants.reserved += o.reserved
+		p.placed[task.ID] = taskUse{Use: chosen.use, occupant: o, node: w.ID, placedAt: p.now}
 		p.placements = append(p.placements, placement{task.ID, w.ID, chosen.cold})
 	}
 	for _, c := range chosen.content {
@@ -256,6 +297,9 @@ type pending struct {
 	holds   bool // its next task has a claim from an earlier plan
 	borrows bool // its tasks would exceed the quota
 	last    bool // it goes behind the others: see putLast
+	passes  bool // its next task goes before its user's others: see letPass
+
+	deferred bool // it waits for fragile workspaces
 
 	precedence fsm.Precedence // unless it borrows
 	losses     map[int]loss   // by worker

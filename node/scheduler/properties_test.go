@@ -2,12 +2,14 @@ package scheduler_test
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
 	"holdfast/fsm"
+	"holdfast/node/scheduler"
 )
 
 // world is a random cluster of unequal nodes, in which one of two namespaces has a quota.
@@ -175,5 +177,47 @@ func TestNoUserIsStarved(t *testing.T) {
 		late := w.job("late", anySize)
 		late.change = priority(uint8(w.random.IntN(51)))
 		w.flood([]string{"a", "b"}, w.submit(late), 12*longestTask)
+	})
+}
+
+// Tasks that could all fit beside the fragile workspaces never take their memory, and all start.
+func TestTasksSpareFragileWorkspacesAndStart(t *testing.T) {
+	forRandomWorlds(t, 12, func(w *world) {
+		var residents []scheduler.Resident
+		fragileBytes := map[fsm.NodeID]int64{}
+		for _, box := range w.submit(times(4, job{size: size{1000, gib, 0}, user: "agent", change: asWorkspace})...) {
+			view, _ := w.state.Task(box.id)
+			r := scheduler.Resident{Task: view, MeasuredAt: math.MaxInt64, Fixed: true, Fragile: w.random.IntN(2) == 0}
+			r.Yields, r.Measured.MemoryBytes = !r.Fragile, (50+w.random.Int64N(200))<<20
+			if r.Fragile {
+				fragileBytes[box.node] += r.Measured.MemoryBytes
+			}
+			residents = append(residents, r)
+		}
+		w.loop.Usage.Observe(residents, time.Now().UnixNano())
+		var tasks []*run
+		for i := range 16 {
+			tasks = append(tasks, w.submit(job{size: size{100, gib - int64(i%3)<<24, 0}, user: fmt.Sprint("user", i%2), duration: w.duration()})...)
+		}
+		for begun := time.Now(); slices.ContainsFunc(tasks, waits); w.pass(2 * time.Second) {
+			if time.Since(begun) > 9*time.Minute {
+				w.t.Fatal("some tasks still wait")
+			}
+			for _, id := range w.loop.Displaced() {
+				if box := w.runs[id]; !box.ended {
+					w.end(box)
+				}
+			}
+			for i, left := range w.machines {
+				for _, task := range tasks {
+					if task.node == nodeID(i) && !task.ended {
+						left = left.plus(task.size, -1)
+					}
+				}
+				if left.memoryBytes < fragileBytes[nodeID(i)] {
+					w.t.Fatalf("node %d has %d bytes left for workspaces that hold %d", i, left.memoryBytes, fragileBytes[nodeID(i)])
+				}
+			}
+		}
 	})
 }

@@ -39,6 +39,7 @@ type waiter struct {
 	since     int64 // when it became ready, once it is known
 	known     bool
 	done      bool // it has a reservation, or can get none in this plan
+	deferred  bool // it waits for fragile workspaces
 
 	// Its reservation.
 	on              *worker // nil if it is only for quota
@@ -49,7 +50,7 @@ type waiter struct {
 // setAside leaves some tasks of the class whose turn it is for a later plan.
 func (p *planner) setAside(class *pending, tasks int) {
 	if w := &class.waiter; w.shape == nil && p.past.state != nil {
-		*w = waiter{turn: class.turn(), viewpoint: class.viewpoint(), attempt: class.tasks[0].NextAttempt}
+		*w = waiter{turn: class.turn(), viewpoint: class.viewpoint(), attempt: class.tasks[0].NextAttempt, deferred: class.deferred}
 		p.block(w)
 	}
 	p.advance(class, tasks)
@@ -166,7 +167,15 @@ func (p *planner) willFit(w *waiter, at int) bool {
 		return false
 	}
 	later, _ := p.attemptsOn(on, w.viewpoint).before(p.cutoff(w), p.now)
-	return on.hasRoomIn(later, w.shape)
+	if takesFromWorkspaces(w.shape) && on.occupants.reserved > 0 {
+		reserved, yielding := on.occupants.reservedBefore(p.cutoff(w))
+		unsafe := w.deferred && on.endangers(w.shape, later.FreeMemoryBytes+reserved)
+		return !unsafe && freeing(*later, yielding).HasRoom(w.shape)
+	}
+	if !on.hasRoomIn(later, w.shape) {
+		return false
+	}
+	return !w.viewpoint.borrows || p.fitsBesideRivals(w, on, later)
 }
 
 func (p *planner) worthWaitingFor(w *waiter, at int) bool {
@@ -273,11 +282,17 @@ func (p *planner) holders() (classes []fsm.ClassView) {
 type Reservation struct {
 	Task fsm.TaskID `cbor:"1,keyasint"`
 	Node fsm.NodeID `cbor:"2,keyasint,omitempty"` // "" if only quota is kept
+
+	// Displaces says that the task starts once workspaces have left the node.
+	Displaces bool `cbor:"580,keyasint,omitempty"`
+	// SparesUntil is set if the node's memory is kept from the task instead, for workspaces that would
+	// lose their processes. It is the latest end of that wait, in Unix ns.
+	SparesUntil int64 `cbor:"581,keyasint,omitempty"`
 }
 
 func (p *planner) reservations() (list []Reservation) {
 	for _, w := range p.reserved {
-		list = append(list, Reservation{w.task, p.past.claims[w.task].node})
+		list = append(list, Reservation{Task: w.task, Node: p.past.claims[w.task].node})
 	}
 	for _, w := range p.withheld {
 		r := Reservation{Task: w.Task}
@@ -286,7 +301,7 @@ func (p *planner) reservations() (list []Reservation) {
 		}
 		list = append(list, r)
 	}
-	return list
+	return append(list, p.workspaceWaits...)
 }
 
 // Reservations returns those of the latest plan, or none outside Run. The list is shared.

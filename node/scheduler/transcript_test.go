@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -135,9 +136,10 @@ type options struct {
 	user, namespace, zone, unit, input        string
 	priority                                  uint8
 	retries, batch                            uint32
-	duration, backoff                         time.Duration
+	duration, backoff, queueTimeout           time.Duration
 	preemptible, workspace, spread, ephemeral bool
 	borrow, reclaim, defaultReserve, pack     bool
+	fragile, idle, sleeps, once               bool // see measure
 	unnoticed                                 bool // the loop sees the submission only with the next report
 }
 
@@ -160,10 +162,12 @@ func (s *transcript) parse(args []string) (o options, rest []string) {
 	f.Uint8Var(&o.priority, "priority", fsm.DefaultPriority, "")
 	f.Uint32Var(&o.retries, "retry", 0, "")
 	f.DurationVar(&o.duration, "for", 0, "")
+	f.DurationVar(&o.queueTimeout, "queue-timeout", 0, "")
 	f.DurationVar(&o.backoff, "backoff", time.Second, "")
 	for name, value := range map[string]*bool{
 		"preemptible": &o.preemptible, "workspace": &o.workspace, "spread": &o.spread, "ephemeral": &o.ephemeral,
 		"borrow": &o.borrow, "reclaim": &o.reclaim, "default-reserve": &o.defaultReserve, "pack": &o.pack, "unnoticed": &o.unnoticed,
+		"fragile": &o.fragile, "idle": &o.idle, "sleeps": &o.sleeps, "once": &o.once,
 	} {
 		f.BoolVar(value, name, false, "")
 	}
@@ -203,7 +207,13 @@ func (s *transcript) do(words []string) {
 			if r.Node != "" {
 				where = "on " + shortName(r.Node)
 			}
+			if r.SparesUntil != 0 {
+				where += " from"
+			}
 			s.note("kept "+where, r.Task)
+		}
+		for _, task := range s.loop.Displaced() {
+			s.note("displaced", task)
 		}
 	default:
 		for _, name := range args {
@@ -243,13 +253,29 @@ func (s *transcript) doToTask(command string, task *run, o options) {
 	case "postpone": // as while its bucket is down
 		s.rig.do(fsm.CmdPostponeAttempt, fsm.PostponeAttempt{Task: task.id, Attempt: task.attempt, Message: "outage", Code: "storage"})
 		report(fsm.AttemptResult{Reason: fsm.EndCancelled})
-	case "measure": // a workspace
-		view, _ := s.state.Task(task.id)
-		s.residents = append(s.residents, scheduler.Resident{Task: view, Measured: scheduler.Use{CPUMillis: int64(1000 * o.cpus), MemoryBytes: o.memoryMiB << 20}})
-		s.loop.Usage.Observe(s.residents, time.Now().UnixNano())
+	case "measure":
+		s.measure(task, o)
 	default:
 		s.t.Fatalf("unknown command %s", command)
 	}
+}
+
+// measure reports on a workspace. Without --once, the report stays up to date.
+func (s *transcript) measure(task *run, o options) {
+	view, _ := s.state.Task(task.id)
+	r := scheduler.Resident{
+		Task: view, Measured: scheduler.Use{CPUMillis: int64(1000 * o.cpus), MemoryBytes: o.memoryMiB << 20},
+		MeasuredAt: math.MaxInt64, Fixed: !o.sleeps, Fragile: o.fragile, Yields: o.idle || o.sleeps,
+	}
+	if o.once {
+		r.MeasuredAt = time.Now().UnixNano()
+	}
+	if o.sleeps {
+		r.StopCost = 1
+	}
+	s.residents = slices.DeleteFunc(s.residents, func(old scheduler.Resident) bool { return old.Task.ID == task.id || s.runs[old.Task.ID].ended })
+	s.residents = append(s.residents, r)
+	s.loop.Usage.Observe(s.residents, time.Now().UnixNano())
 }
 
 func (s *transcript) addNodes(o options) {
@@ -280,7 +306,7 @@ func (s *transcript) submitNamed(name string, o options) {
 		shape := &spec.Shape
 		shape.Priority, shape.Preemptible, shape.RetryLimit, shape.RetryBackoff = o.priority, o.preemptible, o.retries, o.backoff
 		shape.BatchSize, spec.MaxCPUMillis = o.batch, uint32(1000*o.maxCPUs)
-		spec.Inputs = inputs
+		spec.Inputs, shape.QueueTimeout = inputs, o.queueTimeout
 		if o.pack {
 			shape.Placement = fsm.Pack
 		}

@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,6 +29,13 @@ type Resident struct {
 	Measured Use // zero if its node has not said
 	// IdleFor is zero unless it is idle, and would keep its processes through a move.
 	IdleFor time.Duration
+
+	// MeasuredAt is when its node was asked, in Unix ns. If it is zero, the fields below are unknown.
+	MeasuredAt int64
+	Fixed      bool  // it cannot sleep
+	Fragile    bool  // a stop would cost it its processes
+	Yields     bool  // its node would stop it for a task: see Loop.Displaced
+	StopCost   uint8 // the lowest yields first
 }
 
 // unreserved returns what a workspace counts for beyond its reservation.
@@ -41,11 +49,12 @@ func unreserved(shape *fsm.Shape, measured Use) Use {
 type Usage struct {
 	mu    sync.Mutex // leaf
 	tasks map[fsm.TaskID]taskUse
-	nodes map[fsm.NodeID]Use // the sums of tasks
+	nodes map[fsm.NodeID]occupancy // the sums of tasks
 }
 
 type taskUse struct {
 	Use
+	occupant
 	node     fsm.NodeID
 	placedAt int64 // zero once it has been measured
 }
@@ -54,20 +63,62 @@ type taskUse struct {
 func (u *Usage) Observe(residents []Resident, now int64) {
 	tasks := make(map[fsm.TaskID]taskUse, len(residents))
 	for _, r := range residents {
-		tasks[r.Task.ID] = taskUse{Use: unreserved(r.Task.Shape, r.Measured), node: r.Task.Node}
+		tasks[r.Task.ID] = taskUse{Use: unreserved(r.Task.Shape, r.Measured), occupant: r.occupant(), node: r.Task.Node}
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for id, old := range u.tasks {
 		recent := now-old.placedAt < int64(unmeasuredFor)
-		if recent && old.MemoryBytes > tasks[id].MemoryBytes {
-			tasks[id] = old
+		t := tasks[id]
+		if t.node != old.node {
+			if recent {
+				tasks[id] = old
+			}
+			continue
+		}
+		if recent && old.MemoryBytes > t.MemoryBytes {
+			t.Use, t.placedAt = old.Use, old.placedAt
+		}
+		if t.measuredAt == 0 { // a missed response must not end its protection, but nothing waits for a silent node
+			t.occupant = old.occupant
+			t.yields = false
+		}
+		tasks[id] = t
+	}
+	u.replace(tasks)
+}
+
+// restart begins a term. Until they are measured, the workspaces that run may hold anything up to their limits.
+func (u *Usage) restart(state details, workers []fsm.WorkerView) {
+	tasks := map[fsm.TaskID]taskUse{}
+	for i := range workers {
+		for _, h := range state.HoldingsOn(workers[i].ID) {
+			if h.Shape.IsWorkspace() {
+				o := newOccupant(h.Task, h.Shape, h.StartedAt)
+				o.held = o.limit
+				tasks[h.Task] = taskUse{Use: unreserved(h.Shape, Use{}), occupant: o, node: workers[i].ID}
+			}
 		}
 	}
-	u.tasks = tasks
-	u.nodes = map[fsm.NodeID]Use{}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.replace(tasks)
+}
+
+// replace requires mu.
+func (u *Usage) replace(tasks map[fsm.TaskID]taskUse) {
+	u.tasks, u.nodes = tasks, map[fsm.NodeID]occupancy{}
+	u.addToNodes(tasks)
+}
+
+// addToNodes requires mu.
+func (u *Usage) addToNodes(tasks map[fsm.TaskID]taskUse) {
+	added := map[fsm.NodeID][]taskUse{}
 	for _, t := range tasks {
-		u.nodes[t.node] = u.nodes[t.node].plus(t.Use)
+		added[t.node] = append(added[t.node], t)
+	}
+	for node, list := range added {
+		u.nodes[node] = occupancyOf(append(list, u.nodes[node].all...))
 	}
 }
 
@@ -76,14 +127,13 @@ func (u *Usage) add(placed map[fsm.TaskID]taskUse) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.tasks == nil {
-		u.tasks = map[fsm.TaskID]taskUse{}
-		u.nodes = map[fsm.NodeID]Use{}
+		u.replace(map[fsm.TaskID]taskUse{})
 	}
 	for id, t := range placed {
 		u.remove(id)
 		u.tasks[id] = t
-		u.nodes[t.node] = u.nodes[t.node].plus(t.Use)
 	}
+	u.addToNodes(placed)
 }
 
 // notify forgets the attempts that have ended.
@@ -100,12 +150,13 @@ func (u *Usage) notify(changes []fsm.Change) {
 // remove requires mu.
 func (u *Usage) remove(id fsm.TaskID) {
 	if t, known := u.tasks[id]; known {
-		u.nodes[t.node] = u.nodes[t.node].minus(t.Use)
+		others := slices.DeleteFunc(slices.Clone(u.nodes[t.node].all), func(o taskUse) bool { return o.task == id })
+		u.nodes[t.node] = occupancyOf(others)
 		delete(u.tasks, id)
 	}
 }
 
-func (u *Usage) byNode() map[fsm.NodeID]Use {
+func (u *Usage) byNode() map[fsm.NodeID]occupancy {
 	if u == nil {
 		return nil
 	}

@@ -20,6 +20,8 @@ type user struct {
 	classes int     // in the view
 	last    horizon // of those
 
+	outranked []*pending // see noteOutranked
+
 	standing
 	paused       bool       // its tasks may not preempt
 	lowPriority  *fsm.Shape // of an ordinary class that is weaker against the user's own loans, or nil
@@ -54,6 +56,9 @@ func (p *planner) addUsers(view fsm.PlanView) {
 				continue
 			}
 			u := p.userOf(userKey{c.Shape.Namespace, c.Owner})
+			if t := u.tenant; len(t.queued) < maxRivalClasses {
+				t.queued = append(t.queued, c)
+			}
 			claim, holds := p.past.claims[c.Tasks[0].ID]
 			if holds {
 				claims[c.Tasks[0].ID] = claim

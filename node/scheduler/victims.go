@@ -160,9 +160,9 @@ func (p *planner) victimsOn(class *pending, at int) (victims []*fsm.Holding, ok 
 	}
 	take := func(candidates []fsm.Holding, enough func() bool) {
 		// The attempts of a namespace come first only until it is back within its quota.
-		takeIf(candidates, enough, func(l *fsm.Loan) bool { return !l.Borrowed() || p.repays(l, e.victims) })
-		if !class.shape.Preemptible {
-			takeIf(candidates, enough, p.staysPreemptible)
+		takeIf(candidates, enough, func(l *fsm.Loan) bool { return p.repays(l, e.victims) })
+		if !class.shape.Preemptible && !enough() {
+			takeIf(asWithinQuotas(candidates), enough, p.staysPreemptible)
 		}
 	}
 	onWorker := w.outlook.loadCandidates(func() []fsm.Holding { return p.past.state.HoldingsOn(w.ID) })

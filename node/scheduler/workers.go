@@ -16,6 +16,9 @@ type worker struct {
 	workspaces Use // beyond their reservations; tasks may take it from them
 	version    int // the length of planner.changed after its last change
 
+	occupants occupancy // of this plan's workspaces, it has only the limits and reservations
+	clearing  bool      // workspaces are leaving it for a task, so none starts here
+
 	reserved       bool  // for a task that does not fit yet
 	besideReserved int64 // free bytes of memory that this task will not need
 	offered        int   // how many of planner.blocked have had the chance to reserve it
@@ -41,6 +44,9 @@ func (w *worker) take(shape *fsm.Shape, cpuLimit, sign int64) {
 // fits reports whether the free capacity suffices now. A workspace need not wait for a
 // reservation that can be met beside it.
 func (w *worker) fits(shape *fsm.Shape) bool {
+	if w.clearing && shape.IsWorkspace() {
+		return false
+	}
 	if w.reserved && shape.IsWorkspace() && shape.Devices == "" {
 		beside := w.WorkerView
 		_, memory := w.FreeFor(shape)

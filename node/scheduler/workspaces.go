@@ -126,10 +126,27 @@ func (p *planner) workspaceCost(d *demand, w *worker) cost {
 func (p *planner) workspaceDelay(d *demand, w *worker) float64 {
 	takesMemory := w.outlook != nil && w.outlook.after.FreeMemoryBytes-w.TakenMemoryBytes < w.workspaces.MemoryBytes+d.memoryBytes()
 	busy := len(p.loans) > 0 && fraction(w.workspaces.CPUMillis, w.TotalCPUMillis) > calmCPUShare
-	if takesMemory || busy {
+	if takesMemory || busy || p.wouldPileUp(d, w) {
 		return needsVictims
 	}
 	return p.delayFor(w, d.shape)
+}
+
+// wouldPileUp reports whether free memory is no reason to put a workspace beside others while capacity
+// is on loan: they could outgrow it, or it is free only because one of them has preempted a task.
+func (p *planner) wouldPileUp(d *demand, w *worker) bool {
+	if len(p.loans) == 0 || w.occupants.limits == 0 || d.shape.Placement == fsm.Pack {
+		return false
+	}
+	free := w.FreeMemoryBytes
+	if w.outlook != nil {
+		free = w.outlook.after.FreeMemoryBytes
+	}
+	if w.occupants.limits+d.shape.Charge().MemoryBytes > free+w.occupants.reserved-w.TakenMemoryBytes {
+		return true
+	}
+	byWorkspace := func(r retaken) bool { return r.shape.IsWorkspace() && !r.paused() }
+	return w.borrowers > 0 && slices.ContainsFunc(p.retakenAt(site{node: w.ID}), byWorkspace)
 }
 
 // wouldKeepAlive reports whether the workspace has no reason but the load to be on an ephemeral worker.

@@ -134,7 +134,7 @@ func TestUsageKeepsPlacementsUntilTheyAreMeasured(t *testing.T) {
 			t.Errorf("%s: %d bytes, want %d", when, got, bytes)
 		}
 	}
-	u.add(map[fsm.TaskID]taskUse{1: {Use{MemoryBytes: gib}, "a", now}})
+	u.add(map[fsm.TaskID]taskUse{1: {Use{MemoryBytes: gib}, occupant{task: 1}, "a", now}})
 	u.Observe(nil, now+int64(time.Second))
 	expect("after a measurement that missed it", gib)
 	u.Observe([]Resident{resident(1, "a", Use{}, 0)}, now+int64(unmeasuredFor))

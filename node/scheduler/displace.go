@@ -1,0 +1,80 @@
+package scheduler
+
+import (
+	"slices"
+
+	"holdfast/fsm"
+)
+
+// The few MiB that a workspace reserves can keep a task off a node. If the workspace would lose no
+// process by stopping, the task displaces it: plans keep the task's capacity and name the workspace
+// until its node has stopped it. Nothing is stored, and that node has the last word.
+
+// freeing returns a view with some more free memory.
+func freeing(view fsm.WorkerView, bytes int64) *fsm.WorkerView {
+	view.FreeMemoryBytes += bytes
+	return &view
+}
+
+// toDisplace returns the cheapest workspaces without which a task fits, or none.
+func (w *worker) toDisplace(shape *fsm.Shape) (tasks []fsm.TaskID, highestCost uint8) {
+	if w.occupants.yielding == 0 || w.HasRoom(shape) || !freeing(w.WorkerView, w.occupants.yielding).HasRoom(shape) {
+		return nil, 0
+	}
+	view := w.WorkerView
+	for i := 0; !view.HasRoom(shape); i++ {
+		if o := &w.occupants.all[i]; o.yields {
+			view.FreeMemoryBytes += o.reserved
+			tasks, highestCost = append(tasks, o.task), o.stopCost
+		}
+	}
+	return tasks, highestCost
+}
+
+// pickDisplacing is pick for a task that fits on none of some workers.
+func (p *planner) pickDisplacing(class *pending, among []int) choice {
+	chosen, least := choice{at: -1}, cost{}
+	wanted := class.shape.Reservation()
+	for _, at := range among {
+		w := &p.workers[at]
+		isFull := wanted.CPUMillis > max(w.FreeCPUMillis, 0) || wanted.MemoryBytes > w.FreeMemoryBytes+w.occupants.yielding
+		if isFull {
+			continue
+		}
+		tasks, stopCost := w.toDisplace(class.shape)
+		if len(tasks) == 0 || p.avoidedBy(class.tasks[0].ID)[w.ID] {
+			continue
+		}
+		c := cost{oneIf(!w.clearing), float64(stopCost), float64(len(tasks))}
+		if chosen.at < 0 || slices.Compare(c[:], least[:]) < 0 {
+			chosen, least = choice{at: at, displaces: tasks}, c
+		}
+	}
+	return chosen
+}
+
+// displace counts the next task of the class whose turn it is as if it had started. It keeps that turn.
+func (p *planner) displace(class *pending, chosen choice) {
+	if barred := p.barredTasks(class); barred > 0 {
+		p.setAside(class, barred)
+		return
+	}
+	w := &p.workers[chosen.at]
+	w.Take(class.shape.Reservation(), 1)
+	w.clearing = true
+	p.noteChange(chosen.at)
+	p.displaced = append(p.displaced, chosen.displaces...)
+	p.workspaceWaits = append(p.workspaceWaits, Reservation{Task: class.tasks[0].ID, Node: w.ID, Displaces: true})
+	p.validFor = min(p.validFor, memoryRecheck)
+	p.grantClaim(&waiter{turn: class.turn()}, claim{})
+	class.user.tenant.use(class.shape, 1)
+	p.addShare(class.user, class.shape)
+	p.advance(class, 1)
+}
+
+// Displaced returns the tasks of the workspaces that the latest plan wants stopped. The list is
+// shared, and may name one twice.
+func (l *Loop) Displaced() []fsm.TaskID {
+	list, _ := l.displaced.Load().([]fsm.TaskID)
+	return list
+}
