@@ -111,7 +111,7 @@ func describeKept(state *fsm.State, task *fsm.TaskView, all []scheduler.Reservat
 		holder, known := state.Task(r.Task)
 		node, _ := state.Node(r.Node)
 		switch {
-		case !known || holder.State != fsm.Queued:
+		case !known || holder.State != fsm.Queued || r.SparesUntil != 0:
 		case r.Task == task.ID && r.Node == "":
 			return "; quota is being kept for it"
 		case r.Task == task.ID:

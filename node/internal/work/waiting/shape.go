@@ -38,8 +38,12 @@ func ForShape(state *fsm.State, shape *fsm.Shape) *client.WaitReason {
 		return reason(client.WaitPool, pool.Name, "it waits for a worker of pool %s to start", pool.Name)
 	case fitsNow:
 		code = client.WaitTurn
+	case lacksWhatWorkspacesReserve(state, view, shape):
+		return reason(code, "", "%s; workspaces have the rest, and make way only if they have no processes or can sleep", explainWait(view, state.Nodes(), shape))
 	case behindWorkspaces(state, view, shape):
-		return reason(code, "", "%s; it does not fit beside the workspaces there, even while they are idle: ask for less, or have them stopped", explainWait(view, state.Nodes(), shape))
+		return reason(code, "", "%s; it does not fit beside the workspaces there: ask for less, or have them stopped", explainWait(view, state.Nodes(), shape))
+	case shape.IsWorkspace():
+		return reason(code, "", "%s%s", explainWait(view, state.Nodes(), shape), BehindTasks(state, shape, shape.Reservation().MemoryBytes))
 	}
 	return reason(code, "", "%s", explainWait(view, state.Nodes(), shape))
 }

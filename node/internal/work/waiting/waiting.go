@@ -45,7 +45,7 @@ func Reason(h *feature.Host, task *fsm.TaskView, status attempt.Status) *client.
 	return nil
 }
 
-// ReasonInList is Reason for many tasks at once, so it asks no other node. It explains
+// ReasonInList is Reason for many tasks at once, so it asks no task's node. It explains
 // only a queued task, and leaves out its place in the queue.
 func ReasonInList(h *feature.Host, task *fsm.TaskView) *client.WaitReason {
 	if task.State != fsm.Queued {
@@ -81,6 +81,9 @@ func whyQueued(h *feature.Host, task *fsm.TaskView) *client.WaitReason {
 		return why
 	}
 	why := ForShape(h.State, task.Shape)
+	if why.Is(client.WaitTurn, client.WaitCapacity) {
+		why = cmp.Or(forWorkspaces(h.State, task, reservations(h)), why)
+	}
 	why.Text += avoidedNodes(h, task.ID) + avoidedUnits(h, task.ID)
 	return why
 }

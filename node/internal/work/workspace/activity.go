@@ -30,6 +30,7 @@ type activity struct {
 	load         sandbox.Load
 	observedAt   time.Time // of load
 	grewAt       time.Time // when its memory last did
+	processesAt  time.Time // when it last had processes besides its own
 	cpuMillis    float64   // a moving average
 }
 
@@ -143,6 +144,9 @@ func (in *instance) observe(now time.Time) {
 		in.cpuMillis = 0
 	}
 	in.load = load
+	if in.hasProcesses() {
+		in.processesAt = now
+	}
 	in.stake.usesShm = usesShm
 	in.observedAt = now
 }

@@ -11,37 +11,67 @@ import (
 	"holdfast/node/rpc"
 )
 
-// This file has the calls with which the leader measures workspaces, and moves them for balance.
+// This file has the calls with which the leader measures workspaces, moves them for balance, and stops them for tasks.
 
 const (
-	methodUse  = "workspace.use"  // none -> map[fsm.TaskID]control.Use
-	methodShed = "workspace.shed" // fsm.TaskID -> none
+	methodUse      = "workspace.use"      // none -> map[fsm.TaskID]control.Use
+	methodShed     = "workspace.shed"     // fsm.TaskID -> none
+	methodDisplace = "workspace.displace" // likewise
+
+	// displaceLapse is the pause in the leader's requests after which a task no longer waits for a workspace.
+	displaceLapse = 30 * time.Second
 )
 
 func (s *Service) serveBalance() {
 	s.host.RPC.Handle(methodUse, func(context.Context, string, []byte) (any, error) { return s.localUse(), nil })
-	s.host.RPC.Handle(methodShed, func(_ context.Context, _ string, body []byte) (any, error) {
+	s.serveForTask(methodShed, s.shedLocal)
+	s.serveForTask(methodDisplace, s.displaceLocal)
+}
+
+func (s *Service) serveForTask(method string, act func(fsm.TaskID)) {
+	s.host.RPC.Handle(method, func(_ context.Context, _ string, body []byte) (any, error) {
 		var task fsm.TaskID
 		if err := rpc.Decode(body, &task); err != nil {
 			return nil, err
 		}
-		s.shedLocal(task)
+		act(task)
 		return nil, nil
 	})
 }
 
 func (s *Service) localUse() map[fsm.TaskID]control.Use {
+	current := s.memoryOfNewCommands()
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	uses := map[fsm.TaskID]control.Use{}
 	for in := range s.starting {
-		uses[in.Key.Task] = control.Use{MemoryBytes: in.expectedBytes, Waiting: in.life.State == lifecycle.Waiting}
+		sleeps := KeepsMemory(in.Spec)
+		uses[in.Key.Task] = control.Use{MemoryBytes: in.expectedBytes, Waiting: in.life.State == lifecycle.Waiting, Fixed: !sleeps, Fragile: !sleeps, Yields: sleeps}
 	}
 	for _, in := range s.instances {
-		uses[in.Key.Task] = control.Use{CPUMillis: int64(in.cpuMillis), MemoryBytes: in.load.MemoryBytes(), IdleFor: in.movableFor(now), Fixed: !in.life.CanKeepMemory || !in.mayKeepMemory()}
+		w := in.pressure()
+		fragile := w.Fragile(now)
+		uses[in.Key.Task] = control.Use{
+			CPUMillis: int64(in.cpuMillis), MemoryBytes: max(w.Bytes, current[in]), IdleFor: in.movableFor(now), Fixed: !w.CanKeepMemory,
+			Fragile: fragile, Yields: !fragile && w.Resumable, StopCost: w.DisplacementCost(),
+		}
 	}
 	return uses
+}
+
+// memoryOfNewCommands measures the workspaces that cannot sleep, and may have begun a command since the monitor's last look.
+func (s *Service) memoryOfNewCommands() map[*instance]int64 {
+	bytes := map[*instance]int64{}
+	for _, in := range s.running() {
+		s.mu.Lock()
+		outdated := !in.life.CanKeepMemory && (in.writers > 0 || in.leftAt.After(in.observedAt) && in.awake)
+		s.mu.Unlock()
+		if outdated {
+			bytes[in] = in.sandbox.Load().MemoryBytes()
+		}
+	}
+	return bytes
 }
 
 func (s *Service) measure(ctx context.Context, nodes map[fsm.NodeID]bool) map[fsm.TaskID]control.Use {
@@ -69,11 +99,39 @@ func (s *Service) shedLocal(task fsm.TaskID) {
 
 func (s *Service) shed(ctx context.Context, task *fsm.TaskView) {
 	s.host.Log.Info("moving an idle workspace from a full node", "task", task.ID, "node", task.Node)
+	s.callNodeOf(ctx, task, methodShed, s.shedLocal)
+}
+
+// displaceLocal begins to stop a workspace for a task, unless that would cost it its processes.
+func (s *Service) displaceLocal(task fsm.TaskID) {
+	now := time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, in := range s.instances {
+		if in.Key.Task != task || in.Suspended() {
+			continue
+		}
+		if now.Sub(in.displacedAt) > displaceLapse {
+			in.displacedSince = now
+		}
+		in.displacedAt = now
+		if how := in.pressure().Displace(in.displacedSince, now, in.sleepCutsSessions()); how != pressure.Stays {
+			in.step(displacedEnding(how, now))
+		}
+	}
+}
+
+func (s *Service) displace(ctx context.Context, task *fsm.TaskView) {
+	s.callNodeOf(ctx, task, methodDisplace, s.displaceLocal)
+}
+
+// callNodeOf calls a method of serveForTask on a workspace's node.
+func (s *Service) callNodeOf(ctx context.Context, task *fsm.TaskView, method string, local func(fsm.TaskID)) {
 	if string(task.Node) == s.host.NodeID {
-		s.shedLocal(task.ID)
+		local(task.ID)
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	_ = s.host.Peers.Call(ctx, string(task.Node), methodShed, task.ID, nil) // it is chosen again if the pressure lasts
+	_ = s.host.Peers.Call(ctx, string(task.Node), method, task.ID, nil) // it is chosen again if the pressure lasts
 }

@@ -234,7 +234,7 @@ func (c *cluster) residents() []scheduler.Resident {
 			uses[w.Task] = control.Use{MemoryBytes: 100 << 20, IdleFor: time.Minute}
 		}
 	}
-	residents := control.ResidentsOf(records, uses)
+	residents := control.ResidentsOf(records, uses, c.state.Time.UnixNano())
 	for i, n := range c.sortedNodes() {
 		if n.crowded {
 			others := &fsm.TaskView{ID: fsm.TaskID(1<<40 + i), Node: n.id, Shape: new(fsm.Shape)}

@@ -108,6 +108,9 @@ func (in *instance) saveBeforeEnding(cause lifecycle.Cause) error {
 	in.observe(time.Now()) // requests have gone on during the save
 	in.service.mu.Lock()
 	defer in.service.mu.Unlock()
+	if cause == lifecycle.Sleep && in.life.Ending.FilesOnly && (in.hasProcesses() || in.stake.usesShm) {
+		return lifecycle.ErrInUse
+	}
 	commandEnded := in.Spec.OneCommand && in.life.Ending.FilesOnly                               // it does not wait for the idle timeout
 	if cause == lifecycle.Idle && !commandEnded && time.Since(in.usedAt) < in.Spec.IdleTimeout { // the save has found changes
 		return lifecycle.ErrInUse
@@ -167,5 +170,6 @@ func (in *instance) delayNextEnding(cause lifecycle.Cause, failure error) {
 		in.usedAt = now.Add(failedRetry - in.Spec.IdleTimeout)
 	case cause == lifecycle.Eviction:
 		in.usedAt = now // so that another is chosen
+		in.sleepAfter = now.Add(failedRetry)
 	}
 }

@@ -44,6 +44,20 @@ func makeSpace(a pressure.Admission, now time.Time, stepEach func([]pressure.Wor
 	stepEach(a.Cut, e)
 }
 
+// displacedEnding is for a workspace whose reservation keeps a task off its node.
+func displacedEnding(how pressure.Displacement, now time.Time) lifecycle.End {
+	if how == pressure.Stops {
+		return lifecycle.End{Cause: lifecycle.Sleep, Why: memoryReason, FilesOnly: true, Grace: time.Second}
+	}
+	e := sleepEnding(now)
+	e.Turn = true
+	e.Settle = settleTime
+	if how == pressure.SleepsAtOnce {
+		e.CallsUntil = time.Time{}
+	}
+	return e
+}
+
 func shedEnding(now time.Time) lifecycle.End {
 	return lifecycle.End{Cause: lifecycle.Shed, Why: shedReason, CallsUntil: now}
 }

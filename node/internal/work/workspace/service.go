@@ -83,6 +83,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 		h.Go(s.offerAgents)
 		s.controller = control.New(h, control.Actions{
 			Stop: s.stopAtDeadline, Relocate: s.relocate, Rescue: s.copies.Rescue, Sweep: s.copies.Sweep, Measure: s.measure, Shed: s.shed, Resume: s.resume,
+			Displace: s.displace,
 		})
 		s.serveRetried()
 		h.Lead(s.controller.Duty())

@@ -16,6 +16,9 @@ import (
 
 const startRecheck = 50 * time.Millisecond
 
+// ReservedByTasks continues the reason of a workspace that waits for memory.
+const ReservedByTasks = "; tasks have reserved the memory: if they are Slurm jobs, an admin can leave room for workspaces with the partition's memory_per_cpu"
+
 // memoryUse is what the node keeps for its decisions about a workspace's memory.
 type memoryUse struct {
 	expectedBytes int64         // while it starts
@@ -24,6 +27,8 @@ type memoryUse struct {
 	resumed       bool          // by the leader
 	idleBefore    time.Duration // see origin.IdleFor
 	throttled     bool
+
+	displacedSince, displacedAt time.Time // the first and the last request to make way for a task
 }
 
 // pressure describes the workspace. The caller holds Service.mu.
@@ -39,13 +44,15 @@ func (in *instance) pressure() pressure.Workspace {
 		w.Lull = in.inLull()
 		w.Resumable = in.atLevel(fsm.SuspendLevel)
 		w.UsedAt = in.usedAt
+		w.ProcessesAt = in.processesAt
+		w.SharesMemory = in.stake.usesShm
 	}
 	return w
 }
 
 // pressure describes the node. The caller holds mu.
 func (s *Service) pressure(available int64, now time.Time) pressure.Node {
-	n := pressure.Node{Available: available, Now: now, AdmittedAt: s.admittedAt}
+	n := pressure.Node{Available: available, Offer: s.host.MemoryBytes, Now: now, AdmittedAt: s.admittedAt}
 	for in := range s.starting {
 		n.Workspaces = append(n.Workspaces, in.pressure())
 	}
@@ -70,7 +77,11 @@ func (s *Service) awaitMemory(ctx context.Context, in *instance) error {
 	in.since = time.Now()
 	in.step(lifecycle.Opened{})
 	s.mu.Unlock()
-	defer in.Show(func(status *attempt.Status) { status.Wait(client.WaitCapacity, "", "it waits for memory on its node") })()
+	why := "it waits for memory on its node"
+	if s.sessions.ReservedMemory() > s.host.MemoryBytes/2 {
+		why += ReservedByTasks
+	}
+	defer in.Show(func(status *attempt.Status) { status.Wait(client.WaitCapacity, "", why) })()
 	for tick := time.Tick(startRecheck); ; {
 		admitted, err := s.tryStart(in)
 		if admitted || err != nil {

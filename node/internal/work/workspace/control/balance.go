@@ -12,7 +12,7 @@ import (
 	"holdfast/node/scheduler"
 )
 
-// This file tells the scheduler what workspaces really use, and moves those that it sheds.
+// This file tells the scheduler what workspaces really use, and acts on those that it sheds or displaces.
 
 // Use is what a node says of one of its workspaces.
 type Use struct {
@@ -21,6 +21,11 @@ type Use struct {
 	IdleFor     time.Duration `cbor:"3,keyasint,omitempty"`  // see pressure.Workspace.IdleFor
 	Waiting     bool          `cbor:"70,keyasint,omitempty"` // for memory to start
 	Fixed       bool          `cbor:"71,keyasint,omitempty"` // it cannot sleep
+
+	// These are as in scheduler.Resident. A node of an earlier release sets none.
+	Fragile  bool  `cbor:"580,keyasint,omitempty"`
+	Yields   bool  `cbor:"581,keyasint,omitempty"`
+	StopCost uint8 `cbor:"582,keyasint,omitempty"`
 }
 
 // believed bounds a report by twice the workspace's limits, which leaves space for gVisor.
@@ -29,14 +34,21 @@ func (u Use) believed(shape *fsm.Shape) scheduler.Use {
 	return scheduler.Use{CPUMillis: min(max(u.CPUMillis, 0), 2*cpu), MemoryBytes: min(max(u.MemoryBytes, 0), 2*(memory+pressure.GuestBytes))}
 }
 
-// ResidentsOf joins the records with what their nodes have said.
-func ResidentsOf(records []fsm.WorkspaceRecord, uses map[fsm.TaskID]Use) (residents []scheduler.Resident) {
+// ResidentsOf joins the records with what their nodes said when they were asked.
+func ResidentsOf(records []fsm.WorkspaceRecord, uses map[fsm.TaskID]Use, askedAt int64) (residents []scheduler.Resident) {
 	for _, w := range records {
 		if !w.Durable || !w.Assigned() {
 			continue
 		}
-		u := uses[w.Task]
-		residents = append(residents, scheduler.Resident{Task: w.Run, Measured: u.believed(w.Run.Shape), IdleFor: u.IdleFor})
+		u, reported := uses[w.Task]
+		r := scheduler.Resident{
+			Task: w.Run, Measured: u.believed(w.Run.Shape), IdleFor: u.IdleFor,
+			Fixed: u.Fixed, Fragile: u.Fragile, Yields: u.Yields, StopCost: u.StopCost,
+		}
+		if reported {
+			r.MeasuredAt = askedAt
+		}
+		residents = append(residents, r)
 	}
 	return residents
 }
@@ -59,10 +71,11 @@ func (c *Controller) startBalance(records []fsm.WorkspaceRecord) {
 }
 
 func (c *Controller) balance(ctx context.Context, shedder *scheduler.Shedder, nodes map[fsm.NodeID]bool) {
+	askedAt := max(c.host.Leader.Time().UnixNano(), c.host.State.Now())
 	uses := c.actions.Measure(ctx, nodes)
 	state := c.host.State
 	records := state.Workspaces("")
-	residents := ResidentsOf(records, uses)
+	residents := ResidentsOf(records, uses, askedAt)
 	view := state.PlanView(0, 0)
 	view.Workers = view.WorkersFor(math.MaxUint8) // workspaces take memory from every preemptible task
 	view.Now = c.host.Leader.Time().UnixNano()
@@ -70,9 +83,29 @@ func (c *Controller) balance(ctx context.Context, shedder *scheduler.Shedder, no
 	if state.RequireLevel(fsm.SleepLevel, "").Code != fsm.OK {
 		return // a workspace would return to its working copy
 	}
+	c.startDisplacements(records, uses)
 	c.startResumes(Cluster{Records: records, Uses: uses, View: view, Images: shedder.Images})
 	for _, r := range shedder.Shed(view, residents) {
 		c.actions.Shed(ctx, r.Task)
+	}
+}
+
+// displaceKey names the controller's request to stop a workspace for a task.
+type displaceKey struct{ task fsm.TaskID }
+
+func (c *Controller) startDisplacements(records []fsm.WorkspaceRecord, uses map[fsm.TaskID]Use) {
+	displaced := c.host.Leader.Loop.Displaced()
+	for _, w := range records {
+		if !w.Assigned() || !slices.Contains(displaced, w.Task) {
+			continue
+		}
+		c.run(displaceKey{w.Task}, false, func(ctx context.Context) (time.Duration, error) {
+			if w.Resuming() && uses[w.Task].Waiting {
+				return 0, c.propose(ctx, fsm.CmdWithdrawResume, fsm.WithdrawResume{Key: w.Key(), Task: w.Task})
+			}
+			c.actions.Displace(ctx, w.Run)
+			return 0, nil
+		})
 	}
 }
 

@@ -32,6 +32,7 @@ type Actions struct {
 	Sweep    func(context.Context, fsm.NodeID) error
 	Measure  func(context.Context, map[fsm.NodeID]bool) map[fsm.TaskID]Use
 	Shed     func(context.Context, *fsm.TaskView)
+	Displace func(context.Context, *fsm.TaskView)
 	Resume   func(context.Context, Resume) error
 }
 

@@ -53,7 +53,7 @@ func (end End) apply(l Life) (Life, []Effect) {
 	e := Ending(end)
 	e.Evicted = e.Cause == Eviction
 	inUse := e.yieldsToSessions() && l.Sessions > 0
-	wouldLose := e.Cause.Optional() && !l.CanKeepMemory
+	wouldLose := e.Cause.Optional() && !l.CanKeepMemory && !e.FilesOnly
 	if l.State < Running || inUse || wouldLose {
 		return l, []Effect{Reject}
 	}

@@ -109,7 +109,7 @@ func (m *Manager) showRecord(c *pipeline.Caller, w fsm.WorkspaceRecord, status a
 	}
 	if w.Ended() {
 		out.Stopped = m.showStop(w.Workspace)
-		out.Notice = workcopy.JoinNotices(m.whyStopped(w.Workspace), workspace.SuspendedNotice(w, now), out.Notice)
+		out.Notice = workcopy.JoinNotices(m.whyStopped(w.Workspace), m.whySuspended(w, now), out.Notice)
 	} else {
 		out.State = display.Name(display.StateNames, w.Run.State)
 		out.Attempt = int(w.Run.Attempt)
@@ -221,4 +221,16 @@ func (m *Manager) SessionNotice(session *sessions.Session, spec *fsm.Spec) strin
 		return ""
 	}
 	return workspace.CommandNotice(w, session.Fresh)
+}
+
+// whySuspended is empty for a stopped workspace that does not resume by itself.
+func (m *Manager) whySuspended(w fsm.WorkspaceRecord, now int64) string {
+	notice := workspace.SuspendedNotice(w, now)
+	if notice == "" {
+		return ""
+	}
+	if spec := w.Spec(); spec != nil {
+		notice += waiting.BehindTasks(m.Host.State, new(spec.Shape.Bursting()), w.State.Suspension.MemoryBytes)
+	}
+	return notice
 }

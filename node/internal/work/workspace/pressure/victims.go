@@ -45,6 +45,9 @@ type Workspace struct {
 	Since      time.Time // when it began to wait, or to run
 	UsedAt     time.Time
 	SleepAfter time.Time // set when a sleep has failed
+
+	ProcessesAt  time.Time // when it was last seen to have any
+	SharesMemory bool      // it has data in /dev/shm
 }
 
 func (w Workspace) canSleep(now time.Time) bool {
@@ -87,6 +90,7 @@ func (w Workspace) costOfStop() int {
 type Node struct {
 	Workspaces []Workspace
 	Available  int64 // the memory for all of them
+	Offer      int64 // the same without tasks and other programs
 	Now        time.Time
 	AdmittedAt time.Time // of the last start
 }
@@ -125,12 +129,16 @@ func (n Node) ToSleep() []Workspace {
 }
 
 // ToEvict returns the workspaces to stop, so that the others fit into the available memory.
+// It spares the fragile ones if they fit, as the scheduler expects. But if workspaces alone have filled
+// the node, the namespace that holds most must give way.
 func (n Node) ToEvict() []Workspace {
 	candidates := n.where(func(w Workspace) bool {
 		freedSoon := w.Ending.Evicted || w.Closed() && w.Work == Nothing
 		return w.State >= lifecycle.Running && !freedSoon
 	})
-	return chooseVictims(candidates, n.Available, func(Workspace) bool { return true })
+	fragile := n.where(func(w Workspace) bool { return w.State >= lifecycle.Running && !w.Ending.Evicted && w.Fragile(n.Now) })
+	spared := bytesOf(candidates) <= n.Offer && bytesOf(fragile) <= n.Available
+	return chooseVictims(candidates, n.Available, func(w Workspace) bool { return !spared || !w.Fragile(n.Now) })
 }
 
 // ToReprieve returns the evicted workspaces that still run, if all fit again.
