@@ -13,7 +13,7 @@ const (
 )
 
 // Setting is a cluster setting that overrides its default. The state machine
-// does not interpret the value.
+// interprets only the value of MaxJobsSetting.
 type Setting struct {
 	Name string `cbor:"1,keyasint"`
 	JSON string `cbor:"2,keyasint,omitempty"`

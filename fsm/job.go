@@ -7,8 +7,8 @@ import (
 
 // Bounds of all jobs. Bytes are those of JobPlan.cost.
 const (
-	maxActiveJobs     = 2000      // unfinished, per namespace
-	maxActiveJobBytes = 64 << 20  // likewise
+	maxActiveJobs     = 2000      // unfinished, per namespace, below SlurmLevel
+	maxActiveJobBytes = 64 << 20  // unfinished, per namespace
 	maxJobBytes       = 256 << 20 // beyond it the namespace that has most loses its oldest finished jobs
 )
 
@@ -63,6 +63,8 @@ type StepProgress struct {
 	LostKeys []StepElement `cbor:"220,keyasint,omitempty"`
 
 	Preemptions Preemptions `cbor:"360,keyasint,omitzero"`
+
+	Start StartProgress `cbor:"520,keyasint,omitzero"`
 }
 
 // activeJob indexes an unfinished job by namespace, oldest first.
@@ -146,7 +148,7 @@ func (m *machine) submitJob(j Job) Result { return m.submitJobReusing(j, nil) }
 
 // submitJobReusing takes an optional Reuse.
 func (m *machine) submitJobReusing(j Job, reuse *Reuse) Result {
-	if r := m.admitJob(&j.Plan); r.Code != OK {
+	if r := m.admitJob(&j.Plan, j.Owner); r.Code != OK {
 		return r
 	}
 	var err error
@@ -191,22 +193,6 @@ func (m *machine) startJob(j Job) Result {
 	return Result{First: TaskID(j.ID)}
 }
 
-// admitJob checks that a namespace can take another unfinished job.
-func (m *machine) admitJob(p *JobPlan) Result {
-	if r := m.planFitsNamespace(p); r.Code != OK {
-		return r
-	}
-	n, _ := FindNamespace(m, p.Namespace)
-	count, cost := int64(0), p.cost()
-	for a := range activeJobs.Scan(m, n.Name+"/", "") {
-		count, cost = count+1, cost+a.Cost
-	}
-	if count >= min(cmp.Or(n.Quota.QueuedTasks, unlimited), maxActiveJobs) || cost > maxActiveJobBytes {
-		return refuse(CodeQueueFull, "namespace %q is at its limit with %d unfinished jobs: wait, or cancel some", n.Name, count)
-	}
-	return Result{}
-}
-
 func (m *machine) planFitsNamespace(p *JobPlan) Result {
 	n, _ := FindNamespace(m, p.Namespace)
 	for _, s := range p.Steps {
@@ -240,7 +226,7 @@ func (m *machine) retryJob(j Job) Result {
 	if !j.State.Terminal() {
 		return unfinishedJob(j.ID)
 	}
-	if r := m.admitJob(&j.Plan); r.Code != OK {
+	if r := m.admitJob(&j.Plan, j.Owner); r.Code != OK {
 		return r
 	}
 	for i, s := range j.Steps {

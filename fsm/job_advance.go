@@ -21,23 +21,14 @@ type stepMove struct {
 	met     bool // some of its needs have succeeded
 	release int  // this many tasks are created
 	pass    bool // it moves past elements that its Each needs have decided
+	never   bool // it waits for ever, for the reason
+	turn    bool // a singleton looks for its namesakes again
 }
 
 // JobsToAdvance returns the jobs that CmdAdvanceJob would change, and the number
 // of unfinished jobs.
 func (s *State) JobsToAdvance() (ids []JobID, unfinished int) {
-	for a := range activeJobs.Scan(s, "", "") {
-		unfinished++
-		s.mu.RLock()
-		j, _ := Jobs.Get(s.m, a.ID.Key())
-		for i := range j.Steps {
-			if s.m.nextMove(&j, i) != (stepMove{}) {
-				ids = append(ids, j.ID)
-				break
-			}
-		}
-		s.mu.RUnlock()
-	}
+	ids, unfinished, _ = s.JobsDue(0)
 	return ids, unfinished
 }
 
@@ -55,12 +46,28 @@ func (m *machine) dueMove(j *Job, step int) (move stepMove) {
 	if s.State.Terminal() {
 		return move
 	}
+	if plan.Start != (StartRules{}) && s.Cancelled == plan.Size() {
+		return stepMove{end: Cancelled, reason: s.FirstLoss}
+	}
+	if s.Start.Never != "" {
+		return move
+	}
 	for _, n := range s.Waits {
 		if state := m.stateOfNeed(j, n); n.metBy(state) {
 			move.met = true
 		} else if state == 0 || state.Terminal() {
 			kind, name := j.Plan.NeedName(n)
-			return stepMove{end: Cancelled, reason: fmt.Sprintf("it needs %s %s, which %s", kind, name, pastTense(state))}
+			if n.Element != 0 {
+				kind = "an element of job"
+			}
+			if n.Failed {
+				kind = "the failure of " + kind
+			}
+			reason := fmt.Sprintf("it needs %s %s, which %s", kind, name, pastTense(state))
+			if plan.Start.KeepWaiting && s.Active == 0 {
+				return stepMove{never: true, reason: reason}
+			}
+			return stepMove{end: Cancelled, reason: reason}
 		}
 	}
 	size := plan.Size()
@@ -75,6 +82,9 @@ func (m *machine) dueMove(j *Job, step int) (move stepMove) {
 		move = stepMove{end: Failed, reason: s.FirstLoss}
 	case plan.MaxFailures > 0 && s.Failed >= plan.MaxFailures:
 		move = stepMove{end: Failed, reason: fmt.Sprintf("stopped at the failure limit of %d; %s", plan.MaxFailures, s.FirstLoss)}
+	case j.NotBefore(step) > m.now:
+	case plan.Start.Singleton && !s.Start.HasTurn:
+		move.turn = !m.goesFirst(s.Start.Behind, j) && !m.isHeld(plan)
 	case left > 0:
 		move.release = m.releasable(j, plan, s.Active, left)
 		if j.startsInAnyOrder(step) {
@@ -85,7 +95,15 @@ func (m *machine) dueMove(j *Job, step int) (move stepMove) {
 	return move
 }
 
-func (n Need) metBy(s TaskState) bool { return s == Succeeded || n.Any && (s == 0 || s.Terminal()) }
+func (n Need) metBy(s TaskState) bool {
+	switch {
+	case n.Started:
+		return s != Queued
+	case n.Failed:
+		return s.Terminal() && s != Succeeded
+	}
+	return s == Succeeded || n.Any && (s == 0 || s.Terminal())
+}
 
 // stateOfNeed returns 0 for what does not exist in the job's namespace.
 func (m *machine) stateOfNeed(j *Job, n Need) TaskState {
@@ -99,6 +117,9 @@ func (m *machine) stateOfNeed(j *Job, n Need) TaskState {
 		return state
 	}
 	if other, ok := Jobs.Get(m, n.Job.Key()); ok && other.Plan.Namespace == j.Plan.Namespace {
+		if n.hasConditions() {
+			return m.stateUnder(n, &other)
+		}
 		return other.State
 	}
 	return 0
@@ -145,7 +166,12 @@ func (m *machine) advanceJob(j Job) Result {
 				again = true
 			case move.met:
 				m.unpinVolumes(j.Plan.Namespace, StepRef{j.ID, i}.pinUser()) // a need that ran again may have published
-				j.Steps[i].Waits = slices.DeleteFunc(slices.Clone(j.Steps[i].Waits), func(n Need) bool { return n.metBy(m.stateOfNeed(&j, n)) })
+				m.dropMetNeeds(&j, i)
+				again = true
+			case move.never:
+				j.Steps[i].Start.Never = move.reason
+			case move.turn:
+				m.takeTurn(&j, i)
 				again = true
 			case move.pass:
 				m.passEach(&j, i)
@@ -213,6 +239,10 @@ func (m *machine) releaseTasks(j *Job, step, n int) {
 	spec := plan.Template()
 	ApplyCaps(m, spec)
 	spec.Shape.Step = ref
+	if spec.Slurm != nil {
+		spec.Name = j.Plan.Name
+		spec.leaveToJob(len(plan.Array) > 0)
+	}
 	spec.Element = &JobElement{HasLine: plan.Lines != "", HasSources: len(plan.Sources) > 0, ScheduledAt: j.ScheduledAt}
 	if len(plan.Array) > 0 && !plan.HasKeys() {
 		spec.Element.ArraySize = plan.Size()

@@ -20,6 +20,9 @@ func needsRolesLevel(s StepPlan) bool {
 }
 
 func (p *JobPlan) featureLevel() uint32 {
+	if slices.ContainsFunc(p.Steps, needsSlurmLevel) {
+		return SlurmLevel
+	}
 	if slices.ContainsFunc(p.Steps, needsRolesLevel) {
 		return RolesLevel
 	}
@@ -108,6 +111,8 @@ func (m *machine) scanEach(j *Job, step, limit int) eachScan {
 	end := min(from+eachWindow, j.Plan.Steps[step].Size())
 	scan, needs := eachScan{next: from}, m.eachNeeds(j, step)
 	order, find := j.orderOf(step), taskFinder(m.tables, StepRef{j.ID, step})
+	// In a larger array, an element that waits for ever would keep the window from reaching the last ones.
+	keepsWaiting := j.Plan.Steps[step].Start.KeepWaiting && j.Plan.Steps[step].Size() <= eachWindow
 	for rank := from; rank < end; rank++ {
 		if rank > scan.next && len(scan.ready) >= limit {
 			break
@@ -120,7 +125,7 @@ func (m *machine) scanEach(j *Job, step, limit int) eachScan {
 			continue
 		}
 		switch ready, lost := standing(needs, position); {
-		case lost != nil && rank == scan.next:
+		case lost != nil && rank == scan.next && !keepsWaiting:
 			if scan.dead == 0 {
 				scan.firstDead = position
 			}

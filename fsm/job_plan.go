@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Bounds of one job.
@@ -15,6 +16,9 @@ const (
 	MaxJobPlanBytes = 384 << 10 // encoded; it must fit in one command
 
 	jobStampBytes = 256 // what a job may add to a step's spec
+
+	// slurmJobBytes is what the rows of a job of one step take. The estimate for other jobs is higher, and stored in ledgers.
+	slurmJobBytes = 1536
 )
 
 // JobPlan is what a job is to run. Only StorageQuota, and its steps' specs and MaxParallel, can change.
@@ -49,6 +53,8 @@ type StepPlan struct {
 
 	// Order is the order in which its tasks start, if that is not by position. See SetOrder.
 	Order []byte `cbor:"340,keyasint,omitempty"`
+
+	Start StartRules `cbor:"520,keyasint,omitzero"`
 }
 
 // Need is what must succeed before a step starts: a task, another job or, if
@@ -63,6 +69,13 @@ type Need struct {
 
 	// Role tells apart several Each needs of one source, and is the directory of their outputs. From RolesLevel.
 	Role string `cbor:"340,keyasint,omitempty"`
+
+	// The rest are conditions on a Job, from SlurmLevel.
+	Element int           `cbor:"520,keyasint,omitempty"` // only the element of its first step at this position, counted from 1
+	Failed  bool          `cbor:"521,keyasint,omitempty"` // it has to end without success
+	Started bool          `cbor:"522,keyasint,omitempty"` // it only has to start, or be cancelled
+	Delay   time.Duration `cbor:"523,keyasint,omitempty"` // with Started: how much later the step may start
+	Stopped bool          `cbor:"524,keyasint,omitempty"` // if it is cancelled, its processes have to be gone too
 }
 
 // IsStep reports whether the need is a step of the same job.
@@ -123,6 +136,10 @@ func (p *JobPlan) NeedName(n Need) (kind, name string) {
 
 // cost estimates the memory that a job takes in the state, in bytes.
 func (p *JobPlan) cost() int {
+	if len(p.Steps) == 1 && specField(p.Steps[0].Spec, specKeySlurm) != nil {
+		s := &p.Steps[0]
+		return slurmJobBytes + len(s.Spec) + 160*len(s.Needs) + 48*(len(s.Sources)+len(s.Array)) + 24*s.Size() + pairingBytes*s.joinedElements() + s.joinBytes()
+	}
 	n := 4096
 	for _, s := range p.Steps {
 		n += 1024 + len(s.Spec) + 48*(len(s.Needs)+len(s.Sources)+len(s.Array)) + 20*s.Size()
@@ -175,6 +192,8 @@ func (p *JobPlan) validateStep(s *StepPlan) error {
 		return errors.New("max_parallel and max_failures must not be negative")
 	case slices.ContainsFunc(s.Needs, func(n Need) bool { return n.Step < 0 || n.Step >= len(p.Steps) && !(n.Each && n.Job != 0) }):
 		return errors.New("it needs a step that does not exist")
+	case slices.ContainsFunc(s.Needs, func(n Need) bool { return n.Element < 0 || n.Delay < 0 || n.Delay > MaxDuration }):
+		return errors.New("a condition of its needs is out of bounds")
 	case len(s.Array) > MaxArrayRanges || slices.ContainsFunc(s.Array, func(r IndexRange) bool { return r.Count < 1 || r.Count > MaxJobTasks }):
 		return errors.New("its array is out of bounds")
 	case slices.ContainsFunc(s.Joins, func(j Join) bool { return !p.fitsSource(j) }):

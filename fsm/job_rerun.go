@@ -42,12 +42,15 @@ var CmdRerunJob = DefineCommand(26, "rerun_job", RerunLevel, func(tx *Tx, c *Rer
 	if r := rerun.Check(); r.Code != OK {
 		return r
 	}
+	if tx.repeatsUnasked(&j, c) {
+		return refuse(CodeConflict, "job %s has --no-requeue", j.ID)
+	}
 	if r := tx.replaceSpecs(&j, c.Specs); r.Code != OK {
 		return r
 	}
 	admit := tx.planFitsNamespace
 	if j.State.Terminal() {
-		admit = tx.admitJob
+		admit = func(p *JobPlan) Result { return tx.admitJob(p, j.Owner) }
 	}
 	if r := admit(&j.Plan); r.Code != OK {
 		return r
@@ -170,6 +173,9 @@ func (r *Rerun) plan(step int) *stepRerun {
 	}
 	// With keys, what runs again in a needed step may have no partner here.
 	partnersDecide := func(n Need) bool { return n.Each && progress.State == Succeeded && r.job.Plan.Steps[step].HasKeys() }
+	if r.job.Plan.Steps[step].Start.OrderOnly && !r.cmd.onlyStale() {
+		needs = nil
+	}
 	var staleBefore TaskID
 	for _, n := range needs {
 		if n.IsStep() && r.plan(n.Step).reopens && !partnersDecide(n) {
@@ -184,7 +190,7 @@ func (r *Rerun) plan(step int) *stepRerun {
 			s.reopens = true // it has stopped waiting for a job that now runs again
 		}
 	}
-	newestPartner := r.newestPartner(step)
+	newestPartner := r.newestPartner(step, needs)
 	for position, t := range JobTasks(r.view, StepRef{r.job.ID, step}, 0) {
 		if t.ID < staleBefore || r.cmd.selects(step, position, t) || r.Recomputes(step, position) || t.ID < newestPartner(position) {
 			s.dropped = append(s.dropped, position)
@@ -206,8 +212,14 @@ func (r *Rerun) newestTask(n Need) TaskID {
 	}
 	other, ok := Jobs.Get(r.view, n.Job.Key())
 	switch {
-	case !ok || other.Plan.Namespace != r.job.Plan.Namespace:
+	case !ok || other.Plan.Namespace != r.job.Plan.Namespace || n.Started:
 		return 0
+	case n.Element != 0:
+		t := FindJobTask(r.view, StepRef{Job: other.ID}, n.Element-1)
+		if t.ID == 0 && other.stateOfElement(t, n.Element-1) == Queued {
+			return maxTaskID
+		}
+		return t.ID
 	case !other.State.Terminal():
 		return maxTaskID
 	}
@@ -224,9 +236,9 @@ func newestJobTask(v View, pagePrefix string) (newest TaskID) {
 }
 
 // newestPartner returns newestTask for what an element of a step needs by its Each needs.
-func (r *Rerun) newestPartner(step int) func(position int) TaskID {
+func (r *Rerun) newestPartner(step int, needs []Need) func(position int) TaskID {
 	var byNeed []func(int) TaskID
-	for _, n := range r.job.Plan.Steps[step].Needs {
+	for _, n := range needs {
 		if !n.Each {
 			continue
 		}
@@ -273,7 +285,11 @@ func (m *machine) replaceSpecs(j *Job, specs [][]byte) Result {
 // awaitNeedsAgain makes a step wait for all its needs, except those that were met and
 // are no longer retained.
 func (m *machine) awaitNeedsAgain(j *Job, step int) {
+	if j.Plan.Steps[step].Start.OrderOnly {
+		return
+	}
 	s := &j.Steps[step]
+	s.Start.HasTurn = false
 	s.Waits = slices.DeleteFunc(slices.Clone(j.Plan.Steps[step].Needs), func(n Need) bool {
 		return n.Each || m.stateOfNeed(j, n) == 0 && !slices.Contains(s.Waits, n)
 	})
@@ -284,6 +300,9 @@ func (m *machine) awaitNeedsAgain(j *Job, step int) {
 func (m *machine) reopenStep(j *Job, step int, positions []int) {
 	old := j.Steps[step]
 	s := StepProgress{State: Queued, Waits: old.Waits, Failing: old.Failing, Volumes: old.Volumes, LargestOutputs: old.LargestOutputs}
+	if !old.State.Terminal() {
+		s.Start = old.Start
+	}
 	var cancel Cancel
 	for page := range jobPages.Scan(m, sortableKey(uint64(j.ID), uint64(step)), "") {
 		page.Tasks = slices.Clone(page.Tasks)
@@ -302,7 +321,7 @@ func (m *machine) reopenStep(j *Job, step int, positions []int) {
 				if t.Outputs == OutputsTemporary {
 					m.deleteOutputs(j.Plan.Namespace, t.ID)
 				}
-				page.Tasks[i] = JobTask{}
+				page.Tasks[i] = JobTask{Restarts: m.restartsAfter(&j.Plan.Steps[step], t)}
 			}
 		}
 		jobPages.Put(m, page)

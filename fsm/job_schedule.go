@@ -323,7 +323,12 @@ type RepinSchedule struct {
 // Empty reports whether the command would change nothing.
 func (c *RepinSchedule) Empty() bool { return len(c.Images) == 0 && c.Tick == nil }
 
-func (c *RepinSchedule) featureLevel() uint32 { return levelIf(c.Tick != nil, FollowURLsLevel) }
+func (c *RepinSchedule) featureLevel() uint32 {
+	if c.Tick != nil && slices.ContainsFunc(c.Tick.Plan.Steps, needsSlurmLevel) {
+		return SlurmLevel
+	}
+	return levelIf(c.Tick != nil, FollowURLsLevel)
+}
 
 // CmdRepinSchedule refuses with CodeUnavailable if the schedule's job was replaced meanwhile.
 var CmdRepinSchedule = DefineCommand(30, "repin_schedule", SteeringLevel, func(tx *Tx, c *RepinSchedule) Result {

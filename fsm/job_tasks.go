@@ -18,6 +18,9 @@ type JobTask struct {
 	Outputs OutputsFate `cbor:"4,keyasint,omitempty"`
 
 	Warned bool `cbor:"39,keyasint,omitempty"` // it succeeded with a message; from WarningsLevel
+
+	// Restarts counts the runs of the element's earlier tasks, in a step with StartRules.OrderOnly.
+	Restarts int64 `cbor:"520,keyasint,omitempty"`
 }
 
 // jobPage holds the tasks at the positions from Number*jobPageSize.
@@ -112,6 +115,7 @@ func (m *machine) recordJobTasks(step StepRef, positions []int, t JobTask) {
 			for len(page.Tasks) <= i {
 				page.Tasks = append(page.Tasks, JobTask{})
 			}
+			t.Restarts = page.Tasks[i].Restarts
 			page.Tasks[i] = t
 			if !t.skipped() {
 				t.ID++

@@ -289,3 +289,7 @@ const KeepRevokedLevel = 12
 
 // backgroundLevel is the feature level of Quota.DefaultAwaitBackground.
 const backgroundLevel = 12
+
+// SlurmLevel is the feature level of Spec.Slurm, Shape.Sharing, StartRules, the conditions of a Need,
+// requeued attempts, and MaxJobsSetting.
+const SlurmLevel = 12

@@ -56,6 +56,7 @@ type attemptHistory struct {
 	Attempts []PastAttempt `cbor:"2,keyasint"`
 	Resumes  bool          `cbor:"450,keyasint,omitempty"` // see TaskView.Resumes
 	Restores uint32        `cbor:"451,keyasint,omitempty"` // see countRestore
+	Requeues uint32        `cbor:"520,keyasint,omitempty"`
 }
 
 var attemptHistories = DefineTable(Table[attemptHistory]{
@@ -203,11 +204,23 @@ func countRestore(tx *Tx) {
 	})
 }
 
-// Restarts returns how often a failure, a loss, a preemption or a restore has queued
+func (m *machine) countRequeue(t *task) {
+	h, _ := attemptHistories.Get(m, t.id.String())
+	h.Task = t.id
+	h.Requeues++
+	attemptHistories.Put(m, h)
+}
+
+func (m *machine) requeuesOf(t *task) uint32 {
+	h, _ := attemptHistories.Get(m, t.id.String())
+	return h.Requeues
+}
+
+// Restarts returns how often a failure, a loss, a preemption, a requeue or a restore has queued
 // an unfinished task again. Unlike the attempt's number, it ignores postponements.
 func Restarts(r Reader, v *TaskView) int64 {
 	h, _ := attemptHistories.Get(r, v.ID.String())
-	return int64(v.Failures) + int64(v.Lost) + v.Preemptions.Count + int64(h.Restores)
+	return int64(v.Failures) + int64(v.Lost) + v.Preemptions.Count + int64(h.Restores) + int64(h.Requeues)
 }
 
 const memoryKillWarning = "an earlier attempt ran out of memory, and this one may have used its files: check them if the command goes on after a process is killed"

@@ -331,7 +331,7 @@ func TestWhatCoversWhat(t *testing.T) {
 	}
 	w := WorkerView{FreeCPUMillis: 9, FreeMemoryBytes: 8, Disk: WorkerDisk{Known: true, TotalBytes: 7}}
 	w.Devices = WorkerDevices{Total: "gpu=1", KeptCPUMillis: 4, KeptMemoryBytes: 2}
-	if with, without := w.Available(&oneGPU), w.Available(&Shape{}); with != (Resources{9, 8, 7, "gpu=1"}) || without != (Resources{5, 6, 7, ""}) {
+	if with, without := w.Available(&oneGPU), w.Available(&Shape{}); with != (Resources{9, 8, 7, "gpu=1", Sharers{}}) || without != (Resources{5, 6, 7, "", Sharers{}}) {
 		t.Errorf("with a device %+v is available, and without %+v", with, without)
 	}
 	if lack := LackCPU | LackDisk; !lack.Has(LackDisk|LackSlot) || lack.Has(LackMemory) {

@@ -39,6 +39,7 @@ type WorkerView struct {
 	Devices          WorkerDevices
 	CPULimitMillis   int64 // what its attempts may use together: see State.CPULimit
 	Ephemeral        bool
+	Sharers          Sharers
 }
 
 // ClassView is the head of one line: tasks of equal priority and equal demands

@@ -78,7 +78,7 @@ func (r *taskReader) decode(b []byte, t *task) error {
 		case 5:
 			t.state = TaskState(w.Uint(uint64(Expired)))
 		case 6:
-			t.reason = EndReason(w.Uint(uint64(lastReason)))
+			t.reason = EndReason(w.Uint(uint64(EndPreempted)))
 		case 7:
 			t.attempt = uint32(w.Uint(1<<32 - 1))
 		case 8:

@@ -5,6 +5,7 @@ package fsm
 type Resources struct {
 	CPUMillis, MemoryBytes, DiskBytes int64
 	Devices                           Devices
+	Sharers                           Sharers // only in a reservation
 }
 
 // Plus adds o so many times. The result may have negative numbers.
@@ -12,6 +13,7 @@ func (r Resources) Plus(o Resources, times int64) Resources {
 	r.CPUMillis += times * o.CPUMillis
 	r.MemoryBytes += times * o.MemoryBytes
 	r.DiskBytes += times * o.DiskBytes
+	r.Sharers = r.Sharers.plus(o.Sharers, times)
 	if o.Devices != "" {
 		r.Devices = r.Devices.Plus(o.Devices, times)
 	}
@@ -31,7 +33,7 @@ func (s *Shape) IsWorkspace() bool { return s.BurstCPUMillis != 0 }
 
 // Reservation returns what a running task takes of its node.
 func (s *Shape) Reservation() Resources {
-	return Resources{CPUMillis: int64(s.CPUMillis), MemoryBytes: int64(s.ReservedBytes()), DiskBytes: s.DiskBytes, Devices: s.Devices}
+	return Resources{CPUMillis: int64(s.CPUMillis), MemoryBytes: int64(s.ReservedBytes()), DiskBytes: s.DiskBytes, Devices: s.Devices, Sharers: s.Sharing.count()}
 }
 
 // Charge returns what a running task counts against its quota: what its user has asked for.
@@ -86,6 +88,7 @@ func (w *WorkerView) Take(reservation Resources, sign int64) {
 	w.FreeMemoryBytes -= sign * reservation.MemoryBytes
 	w.Disk.UsedBytes += sign * reservation.DiskBytes
 	w.Devices.Used.add(reservation, sign)
+	w.Sharers = w.Sharers.plus(reservation.Sharers, sign)
 	w.FreeSlots -= int(sign)
 	w.Running += int(sign)
 }
@@ -95,6 +98,7 @@ func (w *WorkerView) Idle() WorkerView {
 	idle := *w
 	idle.FreeCPUMillis, idle.FreeMemoryBytes = w.TotalCPUMillis, w.TotalMemoryBytes
 	idle.Disk.UsedBytes = 0
+	idle.Sharers = Sharers{}
 	idle.Devices.Used = DeviceUse{}
 	idle.FreeSlots = max(1, w.FreeSlots+w.Running)
 	idle.Running, idle.CPULimitMillis = 0, 0

@@ -122,6 +122,17 @@ func AccountPathAbility(prefix, dir string, writable bool) string {
 	return prefix + PathAbility(dir, writable)
 }
 
+// AccountPaths returns the trees, apart from homes, that a node with these abilities offers to host accounts.
+func AccountPaths(abilities []string) (dirs []string) {
+	for _, ability := range abilities {
+		tree, forAccounts := strings.CutPrefix(ability, AccountPathPrefix)
+		if dir, _, isPath := cutPath(tree); forAccounts && isPath {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs
+}
+
 // IDRange is the user or group IDs from First to Last.
 type IDRange struct{ First, Last uint32 }
 

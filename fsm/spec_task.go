@@ -41,7 +41,8 @@ const (
 	EndOutputLimit            // more output than its limit, where the spec says that this ends it
 	EndDiskLimit              // it failed with its scratch folder full
 	EndPostponed              // see PostponeAttempt; it ends no task, and no worker reports it
-	EndPreempted              // other work needed its capacity; it ends no task
+	EndPreempted              // other work needed its capacity; it ends only a Slurm job that must not run again
+	EndRequeued               // its command or a RequeueTasks asked for another attempt; it ends no task
 
 	lastReason = EndDiskLimit
 )
@@ -74,6 +75,7 @@ const (
 	NotIn
 	Exists
 	NotExists
+	AnyExists // of the Key and the Values, which are keys too; only with Spec.Slurm
 )
 
 // Constraint restricts the workers that may run a task by one of their labels.
@@ -144,6 +146,8 @@ type Shape struct {
 
 	// Preemptible lets other work take the task's capacity. The task then runs again.
 	Preemptible bool `cbor:"360,keyasint,omitempty" level:"10,preemptible"`
+
+	Sharing Sharing `cbor:"520,keyasint,omitempty" level:"12,slurm"`
 }
 
 // Label is a key and a value on a task or a node.
@@ -231,6 +235,8 @@ type Spec struct {
 
 	// KillBackground declines Quota.DefaultAwaitBackground.
 	KillBackground bool `cbor:"500,keyasint,omitempty" level:"12,kill_background"`
+
+	Slurm *SlurmJob `cbor:"520,keyasint,omitempty" level:"12,slurm"`
 }
 
 // ForBuild reports whether the spec is that of an image build's workspace.

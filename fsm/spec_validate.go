@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -26,6 +27,8 @@ func (s *Shape) Validate() error {
 		return fmt.Errorf("a batch is too large: %d (max %d)", s.BatchSize, MaxBatchSize)
 	case s.Placement > Auto:
 		return fmt.Errorf("unknown placement %d", s.Placement)
+	case s.Sharing > Exclusive:
+		return fmt.Errorf("unknown sharing %d", s.Sharing)
 	case s.OnLost > OnLostFail:
 		return fmt.Errorf("unknown on_lost %d", s.OnLost)
 	case s.RetryLimit > maxRetryLimit:
@@ -62,7 +65,7 @@ func (c *Constraint) validate() error {
 		return err
 	}
 	switch c.Op {
-	case In, NotIn:
+	case In, NotIn, AnyExists:
 		if len(c.Values) == 0 || len(c.Values) > maxConstraintValues {
 			return fmt.Errorf("constraint on %q has %d values, want 1 to %d", c.Key, len(c.Values), maxConstraintValues)
 		}
@@ -179,6 +182,8 @@ func (c *Constraint) Matches(labels []Label) bool {
 		return found
 	case NotExists:
 		return !found
+	case AnyExists:
+		return found || slices.ContainsFunc(labels, func(l Label) bool { return slices.Contains(c.Values, l.Key) })
 	}
 	return false
 }

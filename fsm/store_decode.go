@@ -181,5 +181,5 @@ func decodeReport(b []byte, rs []AttemptReport) (node []byte, incarnation uint64
 
 // reportable says whether a worker can say that an attempt ended so.
 func reportable(r EndReason) bool {
-	return r > EndNone && r <= lastReason && r != EndQueueTimeout || r == EndPreempted
+	return r > EndNone && r <= lastReason && r != EndQueueTimeout || r == EndPreempted || r == EndRequeued
 }

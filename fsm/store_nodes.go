@@ -37,6 +37,8 @@ type stoppingAttempt struct {
 	Charge stoppingCharge `cbor:"29,keyasint,omitzero"`
 
 	Devices Devices `cbor:"240,keyasint,omitempty"`
+
+	Sharing Sharing `cbor:"520,keyasint,omitempty"`
 }
 
 // removedNode is a member of the revocation set.

@@ -85,6 +85,7 @@ func placementShape(s *Shape) Shape {
 		Devices:          s.Devices,
 		OtherGPUs:        s.OtherGPUs,
 		Preemptible:      s.Preemptible,
+		Sharing:          s.Sharing,
 	}
 	if s.BatchSize > 0 { // batches are filled from a line that has only their step
 		placement.BatchSize = s.BatchSize

@@ -110,6 +110,10 @@ func (m *machine) applyReport(e *envelope) (Result, error) {
 	if m.cluster.Level < PreemptionLevel && slices.ContainsFunc(reports, isPreemption) { // as older replicas do
 		return refuse(CodeInvalid, "a preemption needs feature level %d", PreemptionLevel), nil
 	}
+	isRequeue := func(r AttemptReport) bool { return r.Result.Reason == EndRequeued }
+	if m.cluster.Level < SlurmLevel && slices.ContainsFunc(reports, isRequeue) {
+		return refuse(CodeInvalid, "a requeue needs feature level %d", SlurmLevel), nil
+	}
 	n, refusal := m.liveNode(id)
 	if n == nil {
 		return refusal, nil
@@ -142,6 +146,7 @@ func (m *machine) applyReport(e *envelope) (Result, error) {
 		if result.Reason == EndPreempted && !t.shape.Preemptible {
 			result.Reason = EndShutdown
 		}
+		m.honourRequeue(t, &result)
 		m.touch(t)
 		m.onReport(t, &result)
 		m.endAttempt(t)
@@ -196,6 +201,13 @@ func (m *machine) settle(t *task, r *AttemptResult, notBefore int64) {
 		m.requeue(t, notBefore)
 	case EndPreempted:
 		m.onPreemption(t)
+		if t.shape.Sharing != 0 && t.shape.OnLost == OnLostFail {
+			m.finish(t, Failed, EndPreempted)
+			return
+		}
+		m.requeue(t, notBefore)
+	case EndRequeued:
+		m.countRequeue(t)
 		m.requeue(t, notBefore)
 	case EndExit:
 		if r.ExitCode == 0 {

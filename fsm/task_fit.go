@@ -19,6 +19,7 @@ const (
 	LackDisk
 	LackFullDisk // the node takes no task at all
 	LackSlot     // it has the most attempts that a node may have
+	LackSharing  // the task or one on the node is Exclusive
 
 	// advisoryLacks do not make a command refuse an assignment. The worker checks its disk again.
 	advisoryLacks = LackKeptCPU | LackKeptMemory | LackDisk | LackFullDisk
@@ -92,6 +93,9 @@ func (w *WorkerView) lacksCapacity(s *Shape) (lack Lack) {
 	if w.Disk.Full {
 		lack |= LackFullDisk
 	}
+	if w.Sharers.exclude(s.Sharing) {
+		lack |= LackSharing
+	}
 	if w.FreeSlots <= 0 {
 		lack |= LackSlot
 	}
@@ -154,5 +158,6 @@ func (n *node) workerView(slots int) WorkerView {
 		FreeSlots:        max(0, slots-n.attempts()),
 		Devices:          n.devices,
 		CPULimitMillis:   n.cpuLimit,
+		Sharers:          n.used.Sharers,
 	}
 }

@@ -23,6 +23,8 @@ type Recall struct {
 	Stop bool
 	// Preempt is like Stop, but the attempt ends with EndPreempted.
 	Preempt bool
+	// Requeue is like Stop, but the attempt ends with EndRequeued.
+	Requeue bool
 }
 
 // storedRecall is the recall of a task's current attempt. It ends with that attempt.
@@ -33,6 +35,8 @@ type storedRecall struct {
 	Limits TaskLimits `cbor:"4,keyasint,omitzero"` // for the task's next attempt
 
 	PreemptedAt int64 `cbor:"5,keyasint,omitempty"`
+
+	Requeue bool `cbor:"520,keyasint,omitempty"`
 }
 
 func recallKey(node NodeID, task TaskID) string { return string(node) + "/" + task.String() }
@@ -59,8 +63,29 @@ func (m *machine) recall(t *task, why string, limits TaskLimits) {
 	limits.Devices = earlier.Limits.Devices.overlay(limits.Devices)
 	limits.MemoryBytes = cmp.Or(limits.MemoryBytes, earlier.Limits.MemoryBytes)
 	limits.DiskBytes = cmp.Or(limits.DiskBytes, earlier.Limits.DiskBytes)
-	recalls.Put(m, storedRecall{Node: t.node.id, Task: t.id, Why: why, Limits: limits, PreemptedAt: earlier.PreemptedAt})
+	recalls.Put(m, storedRecall{Node: t.node.id, Task: t.id, Why: why, Limits: limits, PreemptedAt: earlier.PreemptedAt, Requeue: earlier.Requeue})
 	m.change(ChangeRecalled, t, t.node.id)
+}
+
+// askRequeue has a running task stopped and queued again.
+func (m *machine) askRequeue(t *task, why string) {
+	m.recall(t, why, TaskLimits{})
+	r, _ := recalls.Get(m, recallKey(t.node.id, t.id))
+	r.Requeue = true
+	recalls.Put(m, r)
+}
+
+// honourRequeue corrects a report. A requeue that was acknowledged holds even if the command ended first.
+func (m *machine) honourRequeue(t *task, result *AttemptResult) {
+	if result.Reason == EndRequeued && t.shape.OnLost == OnLostFail {
+		result.Reason = EndShutdown
+	}
+	if recalls.Len(m) == 0 || result.Reason == EndPreempted {
+		return
+	}
+	if r, _ := recalls.Get(m, recallKey(t.node.id, t.id)); r.Requeue {
+		result.Reason = EndRequeued
+	}
 }
 
 // endRecall runs once a task that has left its worker is queued or terminal.
@@ -104,7 +129,7 @@ func (m *machine) untried(t *task) bool {
 		return false
 	}
 	mayHaveGrown := t.attempt > 1 && t.shape.RetryMemoryBytes > 0 // such a retry is not counted
-	return t.failures+t.lost == 0 && t.preempted == nil && !mayHaveGrown && len(m.triedNodesOf(t)) == 0
+	return t.failures+t.lost+m.requeuesOf(t) == 0 && t.preempted == nil && !mayHaveGrown && len(m.triedNodesOf(t)) == 0
 }
 
 // Recalls returns the attempts that are wanted back from a node. A task may be listed twice.
@@ -118,7 +143,7 @@ func (s *State) Recalls(id NodeID) []Recall {
 	var stored []Recall
 	for r := range recalls.Scan(s.m, string(id)+"/", "") {
 		if t := s.m.tasks.get(r.Task); t != nil && t.node == n {
-			stored = append(stored, Recall{Task: t.id, Attempt: t.attempt, Why: r.Why, Preempt: r.PreemptedAt != 0})
+			stored = append(stored, Recall{Task: t.id, Attempt: t.attempt, Why: r.Why, Preempt: r.PreemptedAt != 0, Requeue: r.Requeue})
 		}
 	}
 	return slices.Concat(stored, s.m.closureRecalls(n))

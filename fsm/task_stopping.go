@@ -25,6 +25,7 @@ func (m *machine) stoppingOf(t *task, keepsReservation bool) stoppingAttempt {
 	if keepsReservation {
 		a.CPUMillis, a.MemoryBytes = t.shape.CPUMillis, t.shape.ReservedBytes()
 		a.Devices, charge.OtherGPUs = t.shape.Devices, t.shape.OtherGPUs
+		a.Sharing = t.shape.Sharing
 		charge.CPUMillis, charge.MemoryBytes = t.shape.Charged()
 	}
 	if m.cluster.Level >= StoppingLevel {
@@ -34,7 +35,7 @@ func (m *machine) stoppingOf(t *task, keepsReservation bool) stoppingAttempt {
 }
 
 func (a stoppingAttempt) reservation() Resources {
-	return Resources{CPUMillis: int64(a.CPUMillis), MemoryBytes: int64(a.MemoryBytes), Devices: a.Devices}
+	return Resources{CPUMillis: int64(a.CPUMillis), MemoryBytes: int64(a.MemoryBytes), Devices: a.Devices, Sharers: a.Sharing.count()}
 }
 
 func (a stoppingAttempt) reserves() bool { return a.reservation() != Resources{} }
