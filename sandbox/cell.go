@@ -53,6 +53,7 @@ type cell struct {
 
 // grants is what a cell shows beside its own root.
 type grants struct {
+	program string
 	rootFS  string
 	mounts  []Mount
 	scratch *Scratch
@@ -76,7 +77,7 @@ type grants struct {
 }
 
 func (s Spec) grants() grants {
-	return grants{s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.Build, s.User, s.Attachments, s.Devices, s.Account, false}
+	return grants{s.Program, s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.Build, s.User, s.Attachments, s.Devices, s.Account, false}
 }
 
 // none says whether there is nothing to attach.
@@ -336,6 +337,13 @@ func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, er
 	}
 	if files, targets, err = c.addAccountMounts(g, files, targets); err != nil {
 		return files, nil, err
+	}
+	if g.program != "" {
+		f, err := openSelf(true)
+		if err != nil {
+			return files, nil, err
+		}
+		files, targets = append(files, f), append(targets, mountTarget{Target: g.program})
 	}
 	if len(g.secrets) > 0 || g.secretsLater {
 		f, err := openSecrets()

@@ -129,6 +129,24 @@ func addTimeZone(etc string) error {
 	return addFile(link, func() error { return os.Symlink("/usr/share/zoneinfo/Etc/UTC", link) })
 }
 
+// slurmProfile leaves PATH alone, unlike a host's /etc/profile. Other tasks' login shells read no profile.d.
+const slurmProfile = `if [ -n "${SLURM_JOB_ID-}" ]; then
+  for holdfast_file in /etc/profile.d/*.sh; do
+    if [ -r "$holdfast_file" ]; then . "$holdfast_file"; fi
+  done
+  unset holdfast_file
+fi
+`
+
+// addProfile has login shells read what the operator offers of profile.d.
+func addProfile(etc string) error {
+	if _, err := os.Stat(filepath.Join(etc, "profile.d")); err != nil {
+		return nil
+	}
+	name := filepath.Join(etc, "profile")
+	return addFile(name, func() error { return os.WriteFile(name, []byte(slurmProfile), 0o444) })
+}
+
 func readOnlyMode(info fs.FileInfo) fs.FileMode { return 0o444 | info.Mode()&0o111 }
 
 // copyNamed copies what every user may read of the paths in Config.Etc, as far as it can.

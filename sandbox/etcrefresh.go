@@ -76,7 +76,7 @@ func (m *etcMirror) refresh() error {
 			return err
 		}
 		namedErr = copyNamed(source, next, m.class.etc)
-		if err := addTimeZone(next); err != nil {
+		if err := cmp.Or(addTimeZone(next), addProfile(next)); err != nil {
 			return err
 		}
 		return moveChanges(next, current, isOwnEtc)

@@ -30,6 +30,16 @@ func (s *Sandbox) Load() (l Load) {
 	return l
 }
 
+// LimitsReached returns a Result with only TmpFull, ShmFull and PIDsReached, as they are so far.
+func (s *Sandbox) LimitsReached() (r Result) {
+	s.withGroup(func() { r.PIDsReached = s.group.PIDsReached() })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.noteFull()
+	r.TmpFull, r.ShmFull = s.tmpFull, s.shmFull
+	return r
+}
+
 // LimitMemory bounds all sandboxes together. At the limit the kernel kills the largest
 // process of any of them, and its result says that the machine ran out of memory.
 func (r *Runtime) LimitMemory(bytes int64) error {

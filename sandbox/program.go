@@ -29,6 +29,16 @@ var programCopy struct {
 	info  fs.FileInfo
 }
 
+func (s Spec) validProgram() error {
+	switch {
+	case s.Program == "":
+		return nil
+	case s.Account == nil:
+		return invalid("Program", "needs an Account")
+	}
+	return validTarget("Program", s.Program, s.Mounts)
+}
+
 // IsProgram reports whether a file is this program, which a writable sandbox has as sudo.
 func IsProgram(info fs.FileInfo) bool {
 	original, _ := originalProgram()

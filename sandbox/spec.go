@@ -81,9 +81,12 @@ type Spec struct {
 	// topmost first. They are like Overlay.Layers in all other respects.
 	VolumeLayers []string
 
-	StdinFile *os.File // replaces Stdin; the command gets the descriptor, so it must be on a Volume
+	StdinFile *os.File // replaces Stdin; the command gets the descriptor, so it must be a pipe or on a Volume
 
 	Attachments []Attachment
+
+	// Program, if set, is a path at which the sandbox has this program, read-only. It needs an Account.
+	Program string
 
 	Devices *Devices `json:"-"` // nil is none; not on gVisor
 
@@ -237,6 +240,9 @@ func (s Spec) normalize() (Spec, error) {
 		return s, err
 	}
 	if err := s.validScratch(); err != nil {
+		return s, err
+	}
+	if err := s.validProgram(); err != nil {
 		return s, err
 	}
 	if err := s.validVolume(); err != nil {

@@ -1,0 +1,84 @@
+package supervisor
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+)
+
+const (
+	scriptFile   = Dir + "/slurm_script"
+	settingsFile = Dir + "/settings"
+	// An interactive job has these instead of a script.
+	argumentsFile, environFile = Dir + "/arguments", Dir + "/environment"
+	// pidsFile names the supervisor and the script. Clients wait until it is not empty.
+	pidsFile   = Dir + "/pids"
+	turnPrefix = Dir + "/turn."
+)
+
+// srunStub waits for a step's turn, in less memory than a Go process needs. The supervisor reads its
+// arguments and variables in /proc. With -p, the shell ignores the user's functions and BASH_ENV.
+const srunStub = `#!/bin/bash -p
+unset TMOUT
+turn=` + turnPrefix + `$$
+[[ -p $turn ]] || /usr/bin/mkfifo -m 600 $turn
+[[ -p $turn ]] && exec {fd}<>$turn && echo "step $$" >` + controlPipe + ` && read -ru $fd || fd=none
+exec -c ` + Program + ` step $fd "$@"
+`
+
+// shellFunctions are what scancel and scontrol call, so that they need not know which supervisor a job has.
+const shellFunctions = `send() { ` + Program + ` signal "$@"; }
+requeue() { ` + Program + ` requeue; }
+`
+
+// fillDir returns the control pipe.
+func fillDir(p *Payload) (*os.File, error) {
+	settings, _ := json.Marshal(p.Settings) // it has only plain values
+	files := map[string]string{settingsFile: string(settings), Dir + "/common": shellFunctions, Dir + "/bin/srun": srunStub}
+	if p.Interactive {
+		files[argumentsFile], files[environFile] = strings.Join(p.Arguments, "\x00"), strings.Join(p.Environ, "\x00")
+	} else {
+		files[scriptFile] = p.Script
+	}
+	err := errors.Join(os.Mkdir(Dir+"/bin", 0o700), syscall.Mkfifo(controlPipe, 0o600))
+	for name, text := range files {
+		err = errors.Join(err, os.WriteFile(name, []byte(text), 0o700))
+	}
+	for _, name := range linkedCommands {
+		err = errors.Join(err, os.Symlink(Program, Dir+"/bin/"+name))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return os.OpenFile(controlPipe, os.O_RDWR, 0)
+}
+
+func readSettings() (s Settings, err error) {
+	text, err := os.ReadFile(settingsFile)
+	if err == nil {
+		err = json.Unmarshal(text, &s)
+	}
+	return s, err
+}
+
+func readPIDs() (supervisor, script int, err error) {
+	text, err := os.ReadFile(pidsFile)
+	if err == nil {
+		_, err = fmt.Sscan(string(text), &supervisor, &script)
+	}
+	return supervisor, script, err
+}
+
+// tell sends the supervisor a request. It is short enough for a pipe to keep it in one piece.
+func tell(verb string, argument any) error {
+	pipe, err := os.OpenFile(controlPipe, os.O_WRONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return fmt.Errorf("the job is ending: %w", err)
+	}
+	defer pipe.Close()
+	_, err = fmt.Fprintf(pipe, "%s %.500s\n", verb, strings.ReplaceAll(fmt.Sprint(argument), "\n", " "))
+	return err
+}

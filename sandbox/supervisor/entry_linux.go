@@ -1,0 +1,67 @@
+package supervisor
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"slices"
+)
+
+// linkedCommands are links to Program in a job's PATH.
+var linkedCommands = []string{"sbatch", "salloc", "scancel", "scontrol", "squeue", "sacct", "sinfo", "sacctmgr", "sshare"}
+
+func init() {
+	switch {
+	case len(os.Args) > 1 && os.Args[0] == Program:
+		exit("slurmstepd", runProgram(os.Args[1], os.Args[2:]))
+	case len(os.Args) > 0 && slices.Contains(linkedCommands, path.Base(os.Args[0])) && inJob():
+		name := path.Base(os.Args[0])
+		exit(name, runCommand(name, os.Args[1:]))
+	}
+}
+
+func inJob() bool {
+	self, _ := os.Executable()
+	return self == Program
+}
+
+func runProgram(name string, args []string) error {
+	switch {
+	case name == "supervise":
+		return supervise()
+	case name == "interactive":
+		return runInteractive()
+	case name == "task" && len(args) > 0:
+		return becomeTask(args, parseEnviron(os.Environ()))
+	case name == "step" && len(args) > 0:
+		exit("srun", runStep(args[0], args[1:]))
+	case name == "signal" && len(args) == 2:
+		return signalFromOutside(args[0], args[1])
+	case name == "requeue":
+		return requeue()
+	}
+	return fmt.Errorf("%s is not for use by scripts", Program)
+}
+
+// exitCode ends a program without a message.
+type exitCode int
+
+func (c exitCode) Error() string { return fmt.Sprint("exit code ", int(c)) }
+
+// refusal also fails the job, which might otherwise go on and succeed without this work.
+type refusal struct{ error }
+
+func refuse(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
+
+func exit(program string, err error) {
+	if code, silent := errors.AsType[exitCode](err); silent || err == nil {
+		os.Exit(int(code))
+	}
+	message := fmt.Sprintf("%s: error: %v", program, err)
+	if _, refused := errors.AsType[refusal](err); refused {
+		_ = tell("refused", message) // without a supervisor, the job is ending anyway
+	}
+	fmt.Fprintln(os.Stderr, message)
+	os.Exit(1)
+}

@@ -1,0 +1,98 @@
+package supervisor
+
+import (
+	"cmp"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const (
+	// clientTimeout is how long an interactive job waits for srun to start its command, and to fetch the last output.
+	clientTimeout   = time.Minute
+	readyPoll       = 2 * time.Millisecond
+	interruptedCode = 128 + 2
+)
+
+// session is how far the command of an interactive job has come.
+type session int
+
+const (
+	awaited session = iota
+	attached
+	ended
+)
+
+func (s *supervisor) awaitSession() {
+	s.code = interruptedCode
+	s.after(clientTimeout, func() {
+		if s.session == awaited {
+			s.report("srun did not start its command")
+			s.code, s.done = 1, true
+		}
+	})
+}
+
+func (s *supervisor) serveSession(verb, argument string) {
+	switch verb {
+	case "attach":
+		s.session = attached
+		go func() {
+			if await, err := watchProcess(number(argument)); err == nil {
+				await()
+			}
+			s.queueRequest("detached")
+		}()
+	case "result":
+		s.session, s.code = ended, number(argument)
+		s.after(clientTimeout, func() { s.done = true })
+	case "detached":
+		s.done = s.session != ended
+	}
+}
+
+// awaitSupervisor returns once the job has started. The sandbox ends if it cannot.
+func awaitSupervisor() (supervisor, script int) {
+	for {
+		if supervisor, script, err := readPIDs(); err == nil {
+			return supervisor, script
+		}
+		time.Sleep(readyPoll)
+	}
+}
+
+// runInteractive runs the command of an interactive job, and tells the supervisor how it ended.
+func runInteractive() error {
+	awaitSupervisor()
+	if err := tell("attach", os.Getpid()); err != nil {
+		return err
+	}
+	// In a terminal, Ctrl-C is for the command alone. Unlike Ignore, this is not inherited.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGINT, syscall.SIGQUIT)
+	code := 1
+	pid, err := startInteractive()
+	if err == nil {
+		code = awaitChild(pid)
+	}
+	_ = tell("result", code) // a job that is being stopped has its own result
+	return cmp.Or(err, error(exitCode(code)))
+}
+
+func startInteractive() (pid int, err error) {
+	settings, err := readSettings()
+	arguments, argumentsErr := os.ReadFile(argumentsFile)
+	submitters, environErr := os.ReadFile(environFile)
+	if err := cmp.Or(err, argumentsErr, environErr); err != nil {
+		return 0, err
+	}
+	settings.adopt()
+	env := jobEnviron()
+	env.set("SLURM_STEP_ID SLURM_STEPID", "0")
+	files, err := env.jobStreams().open(env)
+	if err != nil {
+		return 0, err
+	}
+	return startTask(strings.Split(string(arguments), "\x00"), env.withSubmitters(strings.Split(string(submitters), "\x00")), files, false)
+}

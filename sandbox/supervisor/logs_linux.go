@@ -1,0 +1,84 @@
+package supervisor
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path"
+	"strings"
+)
+
+// fileName fills in a pattern for the job or step that has these variables.
+func (e environ) fileName(pattern string) string {
+	id := e["SLURM_JOB_ID"]
+	return ExpandName(pattern, map[byte]string{
+		'A': cmp.Or(e["SLURM_ARRAY_JOB_ID"], id), 'a': cmp.Or(e["SLURM_ARRAY_TASK_ID"], "4294967294"),
+		'j': id, 'J': strings.TrimSuffix(id+"."+e["SLURM_STEP_ID"], "."), 's': cmp.Or(e["SLURM_STEP_ID"], "batch"),
+		'n': "0", 't': cmp.Or(e["SLURM_PROCID"], "0"), 'N': e["SLURMD_NODENAME"], 'u': e["SLURM_JOB_USER"], 'x': e["SLURM_JOB_NAME"],
+	})
+}
+
+// hasSymbol reports whether a pattern has a symbol with one of some letters.
+func hasSymbol(pattern, letters string) bool {
+	values := map[byte]string{}
+	for _, letter := range []byte(letters) {
+		values[letter] = "\x00"
+	}
+	return strings.Contains(ExpandName(pattern, values), "\x00")
+}
+
+// streams are the patterns of a command's files. An empty one leaves the stream as it is.
+type streams struct{ input, output, errors, mode string }
+
+func (e environ) jobStreams() streams {
+	return streams{e["SLURM_JOB_STDIN"], e["SLURM_JOB_STDOUT"], e["SLURM_JOB_STDERR"], e["SLURM_OPEN_MODE"]}
+}
+
+func (s streams) appends() bool { return strings.HasPrefix(s.mode, "a") }
+
+// open returns a command's three standard files. Errors follow the output. After a failure, the last is still the place to report it.
+func (s streams) open(env environ) (files [3]*os.File, err error) {
+	files = [3]*os.File{os.Stdin, os.Stdout, os.Stderr}
+	for i, pattern := range []string{s.output, s.errors} {
+		if pattern == "" {
+			continue
+		}
+		log, err := s.createLog(env.fileName(pattern))
+		if err != nil {
+			return files, err
+		}
+		files[1+i], files[2] = log, log
+	}
+	if s.input != "" {
+		files[0], err = os.Open(env.fileName(s.input))
+	}
+	return files, err
+}
+
+func (s streams) createLog(name string) (*os.File, error) {
+	if dir, _ := path.Split(name); dir != "" {
+		if err := os.MkdirAll(dir, 0o777); err != nil {
+			return nil, err
+		}
+	}
+	flags := os.O_WRONLY | os.O_CREATE | os.O_APPEND
+	if !s.appends() {
+		flags |= os.O_TRUNC
+	}
+	return os.OpenFile(name, flags, 0o666)
+}
+
+// keepOldLog renames a log that another job with this ID has left, on Slurm or on an earlier cluster.
+func keepOldLog(pattern string, env environ) error {
+	unique := hasSymbol(pattern, "jJ") || hasSymbol(pattern, "A") && (hasSymbol(pattern, "a") || !env.has("SLURM_ARRAY_TASK_ID"))
+	name := env.fileName(pattern)
+	if info, err := os.Stat(name); !unique || err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
+		return nil
+	}
+	for n := 1; ; n++ {
+		backup := fmt.Sprintf("%s.~%d~", name, n)
+		if _, err := os.Lstat(backup); err != nil {
+			return os.Rename(name, backup)
+		}
+	}
+}

@@ -1,0 +1,149 @@
+package supervisor
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/signal"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// runStep is srun once its turn has come. It takes the number of the descriptor that has its grant.
+func runStep(descriptor string, words []string) error {
+	if number(descriptor) == 0 {
+		return refuse("cannot write to %s: it may be full", Dir)
+	}
+	pipe := os.NewFile(uintptr(number(descriptor)), "turn")
+	id, caller, err := readGrant(pipe)
+	pipe.Close()
+	settings, settingsErr := readSettings()
+	supervisor, _, pidsErr := readPIDs()
+	node, nodeErr := procList(supervisor, "environ")
+	if err := cmp.Or(err, settingsErr, pidsErr, nodeErr); err != nil {
+		return refusal{err}
+	}
+	s, err := parseStep(words, caller, settings.Devices)
+	if err != nil {
+		return refusal{err}
+	}
+	if s.given.has("time") {
+		fmt.Fprintln(os.Stderr, "srun: warning: only the job's time limit applies")
+	}
+	return s.run(s.environ(id, caller, parseEnviron(node)), caller["PATH"])
+}
+
+// environ returns the variables of the step's task.
+func (s *step) environ(id int, caller, node environ) environ {
+	env := maps.Clone(caller)
+	list := cmp.Or(s.given["export"], env["SRUN_EXPORT_ENV"], env["SLURM_EXPORT_ENV"], "ALL")
+	env.export(list, node)
+	hasOneTasksCPUs := env.has("SLURM_CPUS_PER_TASK") && number(node["SLURM_NTASKS"]) > 1
+	if s.ownCPUs || hasOneTasksCPUs {
+		env["SLURM_CPUS_PER_TASK"] = strconv.Itoa(s.cpus)
+		env.limitThreads(s.cpus, node)
+		maps.Copy(env, parseEnviron(SplitExport(list)))
+	}
+	env[stepMark(id)], env["SLURM_STEP_NUM_NODES"], env["SLURM_STEP_NODELIST"] = "1", "1", env["SLURM_JOB_NODELIST"]
+	env.set("SLURM_STEP_ID SLURM_STEPID", strconv.Itoa(id))
+	env.set("SLURM_NTASKS SLURM_NPROCS SLURM_TASKS_PER_NODE SLURM_STEP_NUM_TASKS SLURM_STEP_TASKS_PER_NODE", strconv.Itoa(s.tasks))
+	return env
+}
+
+// run starts the step's task. Without --label, that replaces this process, so a running step costs nothing.
+func (s *step) run(env environ, callersPath string) error {
+	dir := s.given["chdir"]
+	if _, err := os.Stat(dir + "/"); err != nil {
+		return refuse("%s is not a directory", dir)
+	}
+	files, err := s.streams(env).open(env)
+	if err != nil {
+		return err
+	}
+	if dir != "" {
+		if err := os.Chdir(dir); err != nil {
+			return err
+		}
+		env["PWD"], _ = os.Getwd()
+	}
+	// As in Slurm, a program in the working directory comes before the PATH.
+	s.command[0] = findProgram(s.command[0], ".")
+	if !env.has("PATH") {
+		s.command[0] = findProgram(s.command[0], callersPath)
+	}
+	if s.given.has("label") {
+		return runLabelled(s.command, env, files)
+	}
+	for fd, file := range files {
+		if err := unix.Dup2(int(file.Fd()), fd); err != nil && int(file.Fd()) != fd {
+			return err
+		}
+	}
+	return becomeTask(s.command, env)
+}
+
+// runLabelled stays to wait for the command's last line, and passes its own signals on. SIGURG is Go's own.
+func runLabelled(command []string, env environ, files [3]*os.File) error {
+	lines, output, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	signals := make(chan os.Signal, 16)
+	signal.Notify(signals, unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGABRT, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGTERM, unix.SIGXCPU)
+	// In a process group of its own, the command gets a signal to the whole job only once. It could not read a terminal there.
+	_, err = unix.IoctlGetTermios(int(files[0].Fd()), unix.TCGETS)
+	ownGroup := err != nil
+	pid, err := startTask(command, env, [3]*os.File{files[0], output, files[2]}, ownGroup)
+	output.Close()
+	if err != nil {
+		return err
+	}
+	target := pid
+	if ownGroup {
+		target = -pid
+	}
+	_ = tell("relay", pid) // without a supervisor, there is no second signal
+	go func() {
+		for received := range signals {
+			signalAll([]int{target}, received.(syscall.Signal))
+		}
+	}()
+	err = copyLabelled(files[1], lines, "0: ")
+	lines.Close()
+	code := awaitChild(pid)
+	_ = tell("relayed", pid)
+	if code != 0 {
+		return exitCode(code)
+	}
+	return err
+}
+
+// copyLabelled puts a label before each line.
+func copyLabelled(w io.Writer, r io.Reader, label string) error {
+	lines, out := bufio.NewReader(r), []byte(label)
+	for {
+		part, err := lines.ReadSlice('\n')
+		if len(part) > 0 {
+			out = append(out, part...)
+			if _, err := w.Write(out); err != nil {
+				return err
+			}
+		}
+		switch {
+		case err == nil:
+			out = append(out[:0], label...)
+		case errors.Is(err, bufio.ErrBufferFull):
+			out = out[:0]
+		case errors.Is(err, io.EOF):
+			return nil
+		default:
+			return err
+		}
+	}
+}

@@ -1,0 +1,144 @@
+package supervisor
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// stepOptions are those of srun inside a job. Each has its spellings, and then "=" if it needs a value or "?" if it may have one.
+const stepOptions = `ntasks|n= ntasks-per-node|tasks-per-node= nodes|N= cpus-per-task|c= output|o= error|e= input|i= open-mode= chdir|D= export=
+	label|l overlap overcommit|O time|t= gres= gpus|G= gpus-per-node= gpus-per-task=
+	unbuffered|u quiet|Q verbose|v exclusive? exact whole oversubscribe|s pty job-name|J= partition|p= account|A= qos|q= constraint|C= comment=
+	mem= mem-per-cpu= mem-per-gpu= gres-flags= cpus-per-gpu= gpu-bind= mem-bind= mpi= jobid= cpu-bind|cpu_bind= cpu-freq= hint= threads-per-core=
+	ntasks-per-core= distribution|m= nodelist|w= exclude|x= relative|r= wait|W= kill-on-bad-exit|K? no-kill? k d= preserve-env|E propagate? mail-type= mail-user=`
+
+// findOption takes a letter or, if long is set, any unique prefix of a name. kind is the option's suffix in stepOptions.
+func findOption(spelling string, long bool) (name, kind string, err error) {
+	matches := 0
+	for option := range strings.FieldsSeq(stepOptions) {
+		bare := strings.TrimRight(option, "=?")
+		spellings := strings.Split(bare, "|")
+		if slices.Contains(spellings, spelling) && long == (len(spelling) > 1) {
+			return spellings[0], option[len(bare):], nil
+		}
+		if long && slices.ContainsFunc(spellings, func(s string) bool { return len(s) > 1 && strings.HasPrefix(s, spelling) }) {
+			name, kind = spellings[0], option[len(bare):]
+			matches++
+		}
+	}
+	if matches != 1 {
+		return "", "", fmt.Errorf("the option %q is ambiguous, or not supported inside a job", spelling)
+	}
+	return name, kind, nil
+}
+
+// readOptions follows getopt_long, and returns the last value of each option. The command line's parser would make every job start late: see the package's comment.
+func readOptions(words []string) (given environ, rest []string, err error) {
+	given, rest = environ{}, slices.Clone(words)
+	for len(rest) > 0 && len(rest[0]) > 1 && rest[0][0] == '-' {
+		word := rest[0]
+		if word == "--" {
+			return given, rest[1:], nil
+		}
+		long := word[1] == '-'
+		spelling, value, hasValue := word[1:2], word[2:], len(word) > 2
+		if long {
+			spelling, value, hasValue = strings.Cut(word[2:], "=")
+		}
+		name, kind, err := findOption(spelling, long)
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case kind == "" && hasValue && long:
+			return nil, nil, fmt.Errorf("--%s takes no value", name)
+		case kind == "" && hasValue: // further letters
+			given[name], rest[0] = "", "-"+value
+		case kind != "=" || hasValue:
+			given[name], rest = value, rest[1:]
+		case len(rest) == 1:
+			return nil, nil, fmt.Errorf("%s needs a value", word)
+		default:
+			given[name], rest = rest[1], rest[2:]
+		}
+	}
+	return given, rest, nil
+}
+
+// step is a call of srun inside a job.
+type step struct {
+	given    environ // its options
+	command  []string
+	tasks    int
+	cpus     int  // of each task
+	ownCPUs  bool // it names them itself
+	overlaps bool // it need not wait for CPUs
+}
+
+// parseStep takes the variables of srun's caller, and the job's devices.
+func parseStep(words []string, env environ, devices map[string]int64) (*step, error) {
+	given, command, err := readOptions(words)
+	if err != nil {
+		return nil, err
+	}
+	if len(command) == 0 {
+		return nil, errors.New("no command was given")
+	}
+	tasks := cmp.Or(given["ntasks"], given["ntasks-per-node"], env["SLURM_NTASKS"], "1")
+	nodes, _, _ := strings.Cut(cmp.Or(given["nodes"], "1"), "-")
+	if tasks != "1" || nodes != "1" {
+		return nil, fmt.Errorf("%s would run as %s task(s) on %s node(s), and srun can start only one: use mpirun for MPI, or srun --ntasks=1", command[0], tasks, nodes)
+	}
+	own := cmp.Or(given["cpus-per-task"], env["SRUN_CPUS_PER_TASK"])
+	cpus := cmp.Or(own, env["SLURM_CPUS_PER_TASK"], "1")
+	s := &step{given: given, command: command, tasks: number(tasks), cpus: number(cpus), ownCPUs: own != ""}
+	if s.cpus < 1 || s.cpus > number(env["SLURM_CPUS_ON_NODE"]) {
+		return nil, fmt.Errorf("the job has %s CPU(s), and the step asks for %s", env["SLURM_CPUS_ON_NODE"], cpus)
+	}
+	nested := env.has("SLURM_STEP_ID") // it would wait for itself
+	s.overlaps = nested || given.has("overlap") || given.has("overcommit")
+	return s, s.requireDevices(devices)
+}
+
+// requireDevices reads lists of NAME[:MODEL][:COUNT].
+func (s *step) requireDevices(devices map[string]int64) error {
+	list := s.given["gres"]
+	for _, option := range []string{"gpus", "gpus-per-node", "gpus-per-task"} {
+		if s.given.has(option) {
+			list += strings.ReplaceAll(","+s.given[option], ",", ",gpu:")
+		}
+	}
+	for entry := range strings.SplitSeq(strings.ToLower(list), ",") {
+		parts := strings.Split(strings.TrimPrefix(strings.TrimPrefix(entry, "gres:"), "gres/"), ":")
+		count, err := strconv.ParseInt(parts[len(parts)-1], 10, 64)
+		if errors.Is(err, strconv.ErrSyntax) {
+			count = 1
+		}
+		if name := parts[0]; entry != "" && name != "none" && count > devices[name] {
+			return fmt.Errorf("the step asks for %s:%d, and the job has %d: ask sbatch for them too, with --gres", name, count, devices[name])
+		}
+	}
+	return nil
+}
+
+func (s *step) streams(env environ) streams {
+	file := func(option string) string {
+		pattern := s.given[option]
+		switch strings.ToLower(pattern) {
+		case "none":
+			return os.DevNull
+		case "all", "0":
+			return ""
+		}
+		// In Slurm, the task opens a file that is named for it or its node, in its own directory. srun opens the others.
+		if dir := s.given["chdir"]; dir != "" && !strings.HasPrefix(pattern, "/") && hasSymbol(pattern, "tnN") {
+			return dir + "/" + pattern
+		}
+		return pattern
+	}
+	return streams{file("input"), file("output"), file("error"), cmp.Or(s.given["open-mode"], env["SLURM_OPEN_MODE"])}
+}

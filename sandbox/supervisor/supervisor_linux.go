@@ -1,0 +1,268 @@
+package supervisor
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const (
+	// leastSignalDelay leaves a short job some time to set up its handler for --signal, as Slurm does.
+	leastSignalDelay = 10 * time.Second
+	// remainsPoll is how often a job that is stopping looks for its remaining processes.
+	remainsPoll = 50 * time.Millisecond
+
+	killedCode, terminatedCode = 128 + 9, 128 + 15
+)
+
+// supervisor is the state of a running job.
+type supervisor struct {
+	*Payload
+	env     environ
+	node    *bufio.Reader // its answers
+	control *os.File
+	log     *os.File // the script's standard error
+	events  chan func()
+
+	script  int // its process and group; 0 in an interactive job
+	steps   stepQueue
+	relayed map[int]bool // process groups that get SIGTERM through their srun
+	session session
+
+	stopping, requeued, cancelled bool
+	refused                       string // the first refusal's message
+	code                          int
+	done                          bool
+}
+
+func supervise() (err error) {
+	s := &supervisor{env: jobEnviron(), node: bufio.NewReader(os.Stdin), log: os.Stderr, events: make(chan func()), relayed: map[int]bool{}}
+	s.steps.free = number(s.env["SLURM_CPUS_ON_NODE"])
+	terms := make(chan os.Signal, 1)
+	signal.Notify(terms, syscall.SIGTERM)
+	if s.Payload, err = Unpack(s.node); err != nil {
+		return fmt.Errorf("read the job's script: %w", err)
+	}
+	if err := s.start(); err != nil {
+		s.report("%v", err)
+		return exitCode(1)
+	}
+	go s.readRequests()
+	for !s.done {
+		select {
+		case event := <-s.events:
+			event()
+		case <-terms:
+			s.terminate(s.ask(AskStop))
+		}
+	}
+	return s.verdict()
+}
+
+func (s *supervisor) start() (err error) {
+	if s.control, err = fillDir(s.Payload); err != nil {
+		return err
+	}
+	s.adopt()
+	// With a disk, the task has a /work of its own. Results that were meant for the site's would vanish there.
+	const writable = 2
+	if !s.SharesWork && syscall.Access("/work", writable) == nil {
+		if err := os.Chmod("/work", 0o555); err != nil {
+			return err
+		}
+	}
+	if s.Interactive {
+		s.awaitSession()
+	} else if err := s.startScript(); err != nil {
+		return err
+	}
+	if deadline := number(s.env["HOLDFAST_DEADLINE"]); deadline > 0 && s.Signal != "" {
+		delay := time.Until(time.Unix(int64(deadline)-s.SignalSeconds, 0))
+		s.after(max(delay, leastSignalDelay), func() { send(s.Signal, s.SignalTarget, s.script) })
+	}
+	return os.WriteFile(pidsFile, fmt.Appendln(nil, os.Getpid(), s.script), 0o600)
+}
+
+func (s *supervisor) startScript() error {
+	streams, restarted := s.env.jobStreams(), s.env.has("SLURM_RESTART_COUNT")
+	// Nothing else goes to the task's log, which colleagues can read.
+	fmt.Println("the output is in", s.env.fileName(streams.output))
+	if restarted && !s.Requeue { // a restore queues even such a job again
+		return errors.New("the job has --no-requeue, and may have run already: check its results, and submit it again if needed")
+	}
+	if !restarted && !streams.appends() {
+		if err := errors.Join(keepOldLog(streams.output, s.env), keepOldLog(streams.errors, s.env)); err != nil {
+			return err
+		}
+	}
+	streams.input, streams.output = cmp.Or(streams.input, os.DevNull), cmp.Or(streams.output, os.DevNull)
+	files, err := streams.open(s.env)
+	s.log = files[2]
+	if err != nil {
+		return err
+	}
+	s.env["ENVIRONMENT"] = "BATCH"
+	s.script, err = startTask(append([]string{scriptFile}, s.Arguments...), s.env.withSubmitters(s.Environ), files, true)
+	if err != nil {
+		return fmt.Errorf("start the script: %w", err)
+	}
+	go func() {
+		code := awaitChild(s.script)
+		s.events <- func() { s.code = code }
+		s.queueRequest("exited")
+	}()
+	return nil
+}
+
+func (s *supervisor) after(delay time.Duration, event func()) {
+	time.AfterFunc(delay, func() { s.events <- event })
+}
+
+func (s *supervisor) report(format string, args ...any) {
+	fmt.Fprintf(s.log, "slurmstepd: error: "+format+"\n", args...)
+}
+
+// ask returns "" if the node has gone.
+func (s *supervisor) ask(question string) string {
+	fmt.Println(question)
+	answer, _ := s.node.ReadString('\n')
+	return strings.TrimSpace(answer)
+}
+
+// queueRequest puts one of the supervisor's own behind those that the job's processes have made. It may block.
+func (s *supervisor) queueRequest(verb string) {
+	_, _ = io.WriteString(s.control, "\n"+verb+"\n") // this process holds both ends
+}
+
+func (s *supervisor) readRequests() {
+	for requests := bufio.NewReader(s.control); ; {
+		line, _, err := requests.ReadLine()
+		if err != nil {
+			return
+		}
+		verb, argument, _ := strings.Cut(string(line), " ")
+		s.events <- func() { s.serve(verb, argument) }
+	}
+}
+
+func (s *supervisor) serve(verb, argument string) {
+	switch verb {
+	case "step":
+		s.addStep(number(argument))
+	case "relay":
+		s.relayed[number(argument)] = true
+	case "relayed":
+		delete(s.relayed, number(argument))
+	case "refused":
+		s.refused = cmp.Or(s.refused, argument)
+	case "requeue":
+		if s.Requeue && !s.cancelled {
+			s.requeued = true
+			fmt.Println(NoteRequeue)
+			s.terminate("requeued")
+		}
+	case "cancel":
+		s.cancelled, s.requeued = true, false
+		fmt.Println(NoteCancel)
+		s.terminate("cancelled")
+	case "exited":
+		s.awaitRemains()
+	case "finish":
+		s.done = true
+	default:
+		s.serveSession(verb, argument)
+	}
+}
+
+// awaitRemains follows the script's end. While the job is stopping, its other processes have the rest of the grace.
+func (s *supervisor) awaitRemains() {
+	switch {
+	case !s.stopping:
+		s.done = true
+	case signalAll(s.groups(), 0):
+		s.after(remainsPoll, s.awaitRemains)
+	default:
+		go s.queueRequest("finish")
+	}
+}
+
+// terminate acts once, when the node or the job itself asks for its end.
+func (s *supervisor) terminate(reason string) {
+	if s.stopping {
+		return
+	}
+	s.stopping = true
+	cause := map[string]string{"requeued": " DUE TO JOB REQUEUE", "timeout": " DUE TO TIME LIMIT", "preempted": " DUE TO PREEMPTION"}[reason]
+	s.report("*** JOB %s ON %s CANCELLED AT %s%s ***", s.env["SLURM_JOB_ID"], s.env["HOSTNAME"], time.Now().Format("2006-01-02T15:04:05"), cause)
+	checkpoints := s.Preemptible && s.Signal != "" && !s.cancelled && reason != "requeued" && reason != "timeout"
+	if checkpoints {
+		checkpoints = send(s.Signal, s.SignalTarget, s.script)
+	}
+	if checkpoints {
+		s.after(s.Grace*2/3, s.sendTerm)
+	} else {
+		s.sendTerm()
+	}
+	s.after(s.Grace, func() { signalAll(s.groups(), syscall.SIGKILL) })
+}
+
+func (s *supervisor) sendTerm() {
+	if s.Interactive { // its command is no descendant, and the sandbox ends it
+		s.code, s.done = terminatedCode, true
+		return
+	}
+	signalAll(slices.DeleteFunc(s.groups(), func(group int) bool { return s.relayed[-group] }), syscall.SIGTERM)
+}
+
+// groups returns those of the script and its descendants, for signalAll. Programs such as timeout start their own.
+func (s *supervisor) groups() []int {
+	if s.Interactive {
+		return nil
+	}
+	groups := []int{-s.script}
+	for _, pid := range processesWith("SLURM_TASK_PID") {
+		group, _ := syscall.Getpgid(pid) // -1 if it has ended
+		if group > 1 && group != syscall.Getpgrp() && !slices.Contains(groups, -group) {
+			groups = append(groups, -group)
+		}
+	}
+	return groups
+}
+
+// verdict reports the limits that the job has reached, and returns how it has ended.
+func (s *supervisor) verdict() exitCode {
+	if limits := s.ask(AskLimits); limits != "" {
+		s.report("%s", limits)
+	}
+	switch kills := memoryKills(); {
+	case kills > 0:
+		s.report("Detected %d oom-kill event(s) in StepId=%s.batch: raise --mem", kills, s.env["SLURM_JOB_ID"])
+		return killedCode
+	case s.cancelled || s.requeued: // jobs that depend on this one must not take that for success
+		return terminatedCode
+	case s.code == 0 && s.refused != "":
+		s.report("the job has failed, because one of its commands was refused: %s", s.refused)
+		return 1
+	}
+	return exitCode(s.code)
+}
+
+func memoryKills() int {
+	for _, name := range []string{"/sys/fs/cgroup/memory.events", "/sys/fs/cgroup/memory/memory.oom_control"} {
+		text, _ := os.ReadFile(name) // each version of cgroups has one of them
+		for line := range strings.Lines(string(text)) {
+			if count, ok := strings.CutPrefix(line, "oom_kill "); ok {
+				return number(strings.TrimSpace(count))
+			}
+		}
+	}
+	return 0
+}
