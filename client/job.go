@@ -47,6 +47,8 @@ type StepSpec struct {
 
 	TemporaryOutputs bool  `json:"temporary_outputs,omitempty" doc:"Delete each task's outputs once the tasks of this job that read them have succeeded"`
 	Reusable         *bool `json:"reusable,omitempty" doc:"Whether reuse may keep its tasks; default true unless it has hosts, mounts, secrets or writable volumes"`
+
+	Start *StartRules `json:"start,omitempty" doc:"Further conditions for its start"`
 }
 
 // TaskSpecs returns the steps' task specs, for UploadInputs.

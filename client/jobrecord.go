@@ -16,6 +16,8 @@ type JobRecord struct {
 	Pending   string       `json:"pending,omitempty" example:"4-9,12" doc:"The indexes that have yet to start for the first time"`
 	Cancelled string       `json:"cancelled,omitempty" doc:"The indexes that were cancelled before they started"`
 	Started   []TaskRecord `json:"started,omitempty" doc:"The tasks of the other indexes"`
+
+	QueuedFor *WaitReason `json:"queued_for,omitempty" doc:"Set if its queued tasks wait for a quota"`
 }
 
 // TaskRecord is the latest attempt of an element.
@@ -32,6 +34,10 @@ type TaskRecord struct {
 	ExitCode   int        `json:"exit_code,omitempty"`
 	Signal     string     `json:"signal,omitempty"`
 	Usage      Usage      `json:"usage,omitzero"`
+
+	Message      string `json:"message,omitempty" doc:"Its result's message, such as the limits that it reached"`
+	LimitReached bool   `json:"limit_reached,omitempty" doc:"It ran out of memory, space or processes, even if it succeeded"`
+	Restarts     int64  `json:"restarts,omitempty" doc:"With order_only, the runs of the element's earlier tasks"`
 }
 
 // JobRecordList is one page of records, newest job first.

@@ -1,6 +1,9 @@
 package client
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Partition is an entry of the setting slurm.partitions: what 'holdfast slurm' puts into
 // the jobs that name it. It grants nothing, and other commands ignore it.
@@ -16,6 +19,10 @@ type Partition struct {
 	AllowHosts   []string     `json:"allow_hosts,omitempty" doc:"Destinations that its jobs may reach"`
 	Preemptible  bool         `json:"preemptible,omitempty"`
 	Grace        Duration     `json:"grace,omitempty" doc:"Between SIGTERM and SIGKILL; default 30s"`
+
+	Tmp        string `json:"tmp,omitempty" example:"20GiB" doc:"Disk for the /tmp of a job without --tmp; default none, which keeps it in memory"`
+	TimeZone   string `json:"time_zone,omitempty" example:"Europe/Berlin" doc:"TZ of a job whose submitter exports none; default UTC"`
+	SlurmRules bool   `json:"slurm_rules,omitempty" doc:"A job whose dependency cannot be met keeps waiting, and a requeue runs no other job again"`
 }
 
 // PartitionNode is a worker as far as a submitter needs to know it.
@@ -36,6 +43,24 @@ type PartitionList struct {
 	Nodes       []PartitionNode `json:"nodes" doc:"The workers that are in a partition"`
 	Elastic     bool            `json:"elastic,omitempty" doc:"Further workers may be started on demand"`
 	HostAccount *HostAccount    `json:"host_account,omitempty" doc:"The caller's"`
+
+	Supervised bool              `json:"supervised,omitempty" doc:"The cluster takes specs with the field slurm"`
+	Offered    []string          `json:"offered,omitempty" doc:"For a caller with a host account, the shared directories that those nodes offer"`
+	Expiry     *CredentialExpiry `json:"expiry,omitempty" doc:"Of the caller's credential"`
+}
+
+// CredentialExpiry says when a session or a token stops working.
+type CredentialExpiry struct {
+	At   time.Time `json:"at" doc:"For a session, unless it is refreshed"`
+	Soon bool      `json:"soon,omitempty" doc:"It is in the last seventh of its life, and in its last week"`
+}
+
+// SlurmJob is what a node needs to know about a job of sbatch or srun. It needs feature level 12.
+type SlurmJob struct {
+	ScriptSHA256 string   `json:"script_sha256,omitempty" maxLength:"64" doc:"The digest of a script file, for the audit log"`
+	Group        uint32   `json:"group,omitempty" doc:"A supplementary group of the host account that becomes the primary one"`
+	Exclusive    bool     `json:"exclusive,omitempty" doc:"Share the node with no other Slurm job"`
+	AnyLabel     []string `json:"any_label,omitempty" maxItems:"32" doc:"Lists of label keys, separated by vertical bars. The node must have one key of each"`
 }
 
 // Partitions returns the partitions and their nodes.

@@ -80,6 +80,8 @@ type TaskSpec struct {
 
 	OpenFiles   int `json:"open_files,omitempty" minimum:"0" maximum:"1048576" doc:"Open files of each process, from 64 to the node's hard limit; default 4,096, which a process can raise to 65,536"`
 	FileWatches int `json:"file_watches,omitempty" minimum:"0" maximum:"16777216" doc:"Inotify watches, up to a quarter of the node's fs.inotify.max_user_watches; default a sixteenth, from 8,192 to 65,536"`
+
+	Slurm *SlurmJob `json:"slurm,omitempty" doc:"Set by sbatch and srun: the node runs the batch script that secrets hold, and command is only shown"`
 }
 
 // whole has an empty command where there is none: the answer to null would speak of
@@ -201,7 +203,7 @@ func (t *Task) Terminal() bool {
 
 // TaskResult is how an attempt ended.
 type TaskResult struct {
-	Reason      string `json:"reason" enum:"exit,signal,timeout,out_of_memory,cancelled,lost,queue_timeout,start_failed,shutdown,cpu_time,output_limit,disk_limit,postponed,preempted"`
+	Reason      string `json:"reason" enum:"exit,signal,timeout,out_of_memory,cancelled,lost,queue_timeout,start_failed,shutdown,cpu_time,output_limit,disk_limit,postponed,preempted,requeued"`
 	ExitCode    *int   `json:"exit_code,omitempty" doc:"When the command exited by itself"`
 	Signal      string `json:"signal,omitempty" doc:"When a signal ended it, as in SIGSEGV"`
 	Message     string `json:"message,omitempty"`

@@ -14,6 +14,8 @@ type WaitReason struct {
 // The codes of a WaitReason. A comment ends with the subject, if there is one.
 const (
 	WaitNeeds        = "needs"         // a step needs other work to finish
+	WaitNever        = "never"         // a step has a need that cannot be met, and waits until it is cancelled
+	WaitBegin        = "begin"         // a step waits for its time: that time
 	WaitQueue        = "queue"         // a step waits for space in the queue
 	WaitStorageQuota = "storage_quota" // a step's outputs would not fit: the namespace
 	WaitHeld         = "held"          // its job is held
@@ -44,7 +46,7 @@ const (
 
 // WaitCodes lists the codes of this release.
 var WaitCodes = []string{
-	WaitNeeds, WaitQueue, WaitStorageQuota, WaitHeld, WaitQuota, WaitTurn, WaitCapacity, WaitNoNode, WaitPool, WaitRetry,
+	WaitNeeds, WaitNever, WaitBegin, WaitQueue, WaitStorageQuota, WaitHeld, WaitQuota, WaitTurn, WaitCapacity, WaitNoNode, WaitPool, WaitRetry,
 	WaitStopping, WaitVolume, WaitUnsaved, WaitRestore, WaitMount, WaitRegistry, WaitURL, WaitStorage, WaitDisk,
 	WaitDevice, WaitOwner, WaitFetching, WaitStoring, WaitNodeLost, WaitOther,
 }

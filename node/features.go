@@ -48,6 +48,7 @@ import (
 	"holdfast/node/internal/work/ephemeral"
 	"holdfast/node/internal/work/jobs"
 	"holdfast/node/internal/work/sessions"
+	"holdfast/node/internal/work/slurmjob"
 	"holdfast/node/internal/work/waiting"
 	"holdfast/node/internal/work/workspace"
 	"holdfast/node/policy"
@@ -126,6 +127,7 @@ var attemptHooks = []attempt.Hook{
 	jobs.Hook,                         // the HOLDFAST_ variables of jobs and arrays
 	jobs.ItemHook,                     // and those of an array's item
 	jobs.RestartHook,                  // and SLURM_RESTART_COUNT
+	slurmjob.Hook,                     // the supervisor of a batch script
 	attempt.DriversHook,               // extends the search paths of an image
 	attempt.UsageHook,                 // only watches
 	attempt.DeadlineHook,              // after those that take time

@@ -102,6 +102,7 @@ func jobCases(f *routeFixture) []routeCase {
 		{action: "list-job-records"},
 		{action: "list-partitions", count: manyRequests},
 		{action: "cancel-job-tasks", on: f.arrayJob, body: `{"indexes":"1"}`},
+		{action: "requeue-job-tasks", on: f.arrayJob, body: `{"tasks":[` + repeated(`"t999999999"`, 9999) + `]}`, status: http.StatusConflict},
 		{action: "update-job", on: f.wideJob, body: `{"timeout":"2h"}`},
 		{action: "cancel-job", on: f.wideJob},
 		{action: "retry-job", on: f.wideJob},

@@ -109,6 +109,8 @@ func lacking(w *fsm.WorkerView, shape *fsm.Shape, lack fsm.Lack) string {
 		return fmt.Sprintf("1 has only %d CPU millis for tasks without a device, the task wants %d", totalCPU, cpu)
 	case always.Has(fsm.LackKeptMemory):
 		return fmt.Sprintf("1 has only %s of memory for tasks without a device, the task wants %s", size(totalMemory), wanted)
+	case lack.Has(fsm.LackSharing):
+		return "1 runs another Slurm job, and one of the two is exclusive"
 	case lack.Has(fsm.LackDevices):
 		free := w.Devices.Free()
 		kind := free.Lacks(shape.Devices)
@@ -159,8 +161,8 @@ func describe(c *fsm.Constraint) string {
 		return fmt.Sprintf("%s in (%s)", c.Key, strings.Join(c.Values, ", "))
 	case fsm.NotIn:
 		return fmt.Sprintf("%s not in (%s)", c.Key, strings.Join(c.Values, ", "))
-	case fsm.Exists:
-		return c.Key
+	case fsm.Exists, fsm.AnyExists:
+		return strings.Join(append([]string{c.Key}, c.Values...), " or ")
 	case fsm.NotExists:
 		return "absence of " + c.Key
 	}

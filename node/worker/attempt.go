@@ -355,7 +355,8 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	if w.ctx.Err() != nil && a.forced == fsm.EndNone {
 		a.forced = fsm.EndLost
 	}
-	if a.forced != fsm.EndNone {
+	requeuedAtTimeout := exit.Reason == fsm.EndRequeued && a.forced == fsm.EndTimeout
+	if a.forced != fsm.EndNone && !requeuedAtTimeout {
 		result.Reason = a.forced
 		result.Message = cmp.Or(a.why, forcedMessage(a.forced))
 		if exit.Message != "" && exit.Reason == fsm.EndCancelled {

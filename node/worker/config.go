@@ -164,7 +164,7 @@ type Sandbox interface {
 
 // Exit is how a sandbox ended by itself.
 type Exit struct {
-	Reason           fsm.EndReason // EndExit, EndSignal, EndOutOfMemory, EndCPUTime, EndDiskLimit or EndStartFailed
+	Reason           fsm.EndReason // EndExit, EndSignal, EndOutOfMemory, EndCPUTime, EndDiskLimit, EndStartFailed or EndRequeued
 	Code             int32
 	Signal           string // as in SIGSEGV
 	Message          string

@@ -42,6 +42,8 @@ func (w *Worker) recallOne(r protocol.Recall) {
 		w.giveBack(a, r.Why)
 	case a.phase == running && r.Preempt:
 		a.interrupt(fsm.EndPreempted, r.Why)
+	case a.phase == running && r.Requeue:
+		a.interrupt(fsm.EndRequeued, r.Why)
 	case a.phase == running && r.Stop:
 		a.interrupt(fsm.EndShutdown, r.Why)
 	}
@@ -124,11 +126,14 @@ func (a *attempt) endGrace() {
 
 // Preempted reports whether the attempt has been stopped for other work. Its task will run again,
 // whatever its command returns.
-func (r Run) Preempted() bool {
+func (r Run) Preempted() bool { return r.StopReason() == fsm.EndPreempted }
+
+// StopReason returns why the worker is ending the attempt, or EndNone.
+func (r Run) StopReason() fsm.EndReason {
 	if r.worker == nil {
-		return false
+		return fsm.EndNone
 	}
 	r.worker.mu.Lock()
 	defer r.worker.mu.Unlock()
-	return r.attempt.forced == fsm.EndPreempted
+	return r.attempt.forced
 }

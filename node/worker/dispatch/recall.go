@@ -37,7 +37,7 @@ func (s *session) sendRecalls() error {
 	for _, r := range wanted {
 		s.recalled[r] = true
 		if !sent[r] {
-			items = append(items, protocol.Recall{Key: protocol.Key{Task: r.Task, Attempt: r.Attempt}, Why: r.Why, Stop: r.Stop, Preempt: r.Preempt})
+			items = append(items, protocol.Recall{Key: protocol.Key{Task: r.Task, Attempt: r.Attempt}, Why: r.Why, Stop: r.Stop, Preempt: r.Preempt, Requeue: r.Requeue})
 		}
 	}
 	for part := range slices.Chunk(items, protocol.MaxAttempts) {

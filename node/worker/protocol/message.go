@@ -126,6 +126,7 @@ type Recall struct {
 	Stop bool   `cbor:"3,keyasint,omitempty"`
 
 	Preempt bool `cbor:"4,keyasint,omitempty"`
+	Requeue bool `cbor:"520,keyasint,omitempty"`
 }
 
 // Report brings the ends of attempts. A worker has one unanswered Report at a

@@ -26,5 +26,9 @@ func (s *Routes) listPartitions(ctx context.Context, c *core.Call, in *core.Read
 	}
 	list := partitions.List(s.state)
 	list.HostAccount = identity.ShowHostAccount(s.manager.Host.AccountOf(c.Principal))
+	if list.HostAccount == nil {
+		list.Offered = nil
+	}
+	list.Expiry = partitions.Expiry(s.state, c.Caller, s.manager.Host.ClusterTime())
 	return &core.Reply[client.PartitionList]{Freshness: fresh, Body: list}, nil
 }

@@ -46,6 +46,7 @@ func Register(server *core.Server, specs *taskspec.Admitter, openLog manager.Ope
 	s.registerUsage(server)
 	s.registerRecords(server)
 	s.registerCancelTasks(server)
+	s.registerRequeue(server)
 	s.registerPartitions(server)
 	s.registerSchedules(server)
 }

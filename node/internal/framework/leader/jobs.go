@@ -26,7 +26,7 @@ func (l *Leader) jobDuty() Duty {
 		WakeOn: func(c fsm.Change) bool { return c.Kind == fsm.ChangeTable || watchTasks.Load() },
 		Step: func(ctx context.Context) (time.Duration, error) {
 			watchTasks.Store(true) // before the scan, so that no change is missed
-			ids, unfinished := l.cfg.State.JobsToAdvance()
+			ids, unfinished, again := l.cfg.State.JobsDue(l.Time().UnixNano())
 			if unfinished == 0 {
 				watchTasks.Store(false)
 				return 0, nil
@@ -40,7 +40,7 @@ func (l *Leader) jobDuty() Duty {
 			case <-time.After(time.Duration(unfinished) * pausePerJob):
 			case <-ctx.Done():
 			}
-			return 0, nil
+			return min(again, time.Minute), nil // the clock may be set meanwhile
 		},
 	}
 }

@@ -11,7 +11,7 @@ var (
 		fsm.EndCancelled: "cancelled", fsm.EndLost: "lost", fsm.EndQueueTimeout: "queue_timeout",
 		fsm.EndStartFailed: "start_failed", fsm.EndShutdown: "shutdown",
 		fsm.EndCPUTime: "cpu_time", fsm.EndOutputLimit: "output_limit", fsm.EndDiskLimit: "disk_limit", fsm.EndPostponed: "postponed",
-		fsm.EndPreempted: "preempted",
+		fsm.EndPreempted: "preempted", fsm.EndRequeued: "requeued",
 	}
 	OperatorNames  = []string{fsm.In: "in", fsm.NotIn: "not_in", fsm.Exists: "exists", fsm.NotExists: "not_exists"}
 	PlacementNames = []string{fsm.Spread: "spread", fsm.Pack: "pack", fsm.Auto: "auto"}

@@ -37,7 +37,7 @@ var accounted = map[string]string{
 	"workers get only what a server would send":   "storage.direct_reads",
 	"it tunes availability":                       "drain stop_limit notice notice_drain idle_exit join.discovery join.ephemeral workers.pools workers.remove_after lease stall_limit voters stable replace_after raft.heartbeat raft.election raft.leader_lease",
 	"it sets a capacity or a retention, and gives no access": "backup.keep backup.verify_interval egress.max_bytes egress.max_connections images.build_cache images.cache images.max_size " +
-		"clock.grace storage.cache storage.grace storage.max_chunks storage.max_disk storage.quota storage.quotas storage.retention " +
+		"clock.grace jobs.max_unfinished storage.cache storage.grace storage.max_chunks storage.max_disk storage.quota storage.quotas storage.retention " +
 		"cache_min_free cpu_millis memory_bytes reserved_memory_bytes output_bytes queue_bound finished_kept sandbox.warm_max sandbox.device_reserve",
 }
 

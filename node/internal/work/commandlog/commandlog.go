@@ -54,7 +54,12 @@ func RecordJob(h *feature.Host, c *pipeline.Caller, kind, action string, j *fsm.
 	stored := secrets.NewMasker(h.State, fsm.ShapeNamespace(j.Plan.Namespace))
 	target := j.Plan.Namespace + "/" + j.ID.String()
 	var starts []string
+	startBytes := 200
+	isSlurm := len(j.Plan.Steps) == 1 && j.Plan.Steps[0].Template().Slurm != nil
 	for _, step := range describeSteps(stored, j.Plan.Steps) {
+		if isSlurm {
+			step, startBytes = fmt.Sprintf("Slurm job %s, %s", ShellLine([]string{j.Plan.Name}), step), maxRecordBytes
+		}
 		detail := step
 		if j.Owner != c.Principal {
 			detail = "owner " + j.Owner + ", " + step
@@ -63,7 +68,7 @@ func RecordJob(h *feature.Host, c *pipeline.Caller, kind, action string, j *fsm.
 			Type: kind, Principal: c.Principal, Token: h.Pipeline.PersonalToken(c), Source: c.Source,
 			Namespace: j.Plan.Namespace, Action: action, Target: target, Detail: detail,
 		})
-		starts = append(starts, fmt.Sprintf("%.200q", step))
+		starts = append(starts, fmt.Sprintf("%.*q", startBytes, step))
 	}
 	record := target + " " + strings.Join(starts, " ")
 	h.Pipeline.Note(c, events.AuditAction(kind), record[:min(len(record), maxRecordBytes)], "ok")
@@ -89,6 +94,12 @@ func stepHeading(step *fsm.StepPlan, spec *fsm.Spec) string {
 	}
 	if image := spec.Image; image != nil {
 		about += ", image " + cmp.Or(image.Name, image.Digest)
+	}
+	if job := spec.Slurm; job != nil {
+		if job.ScriptSHA256 != "" {
+			about += ", script sha256:" + job.ScriptSHA256
+		}
+		about += ", in " + ShellLine([]string{spec.WorkDir})
 	}
 	return about
 }

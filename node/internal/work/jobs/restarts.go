@@ -3,22 +3,17 @@ package jobs
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 )
 
-// slurmLabel marks the jobs of sbatch and srun.
-const slurmLabel = "slurm.partition"
-
-// RestartHook tells a Slurm job how often it has run before. The attempt's number
+// RestartHook tells a Slurm job with its own supervisor how often it has run before. The attempt's number
 // cannot, because it also grows when a task is postponed.
 var RestartHook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) error {
-	labelled := slices.ContainsFunc(a.Spec.Shape.Labels, func(l fsm.Label) bool { return l.Key == slurmLabel })
 	// Servers that know host accounts also have the method.
-	if a.Key.Attempt == 1 || !labelled || a.Spec.RunAs == nil {
+	if a.Key.Attempt == 1 || !a.Spec.Shape.IsSlurm() || a.Spec.Slurm != nil || a.Spec.RunAs == nil {
 		return nil
 	}
 	count, err := fetchRestarts.Call(ctx, a, struct{}{})

@@ -33,7 +33,11 @@ const (
 var builtIn = []client.Partition{{Name: "batch"}}
 
 var setting = settings.Define("slurm.partitions", "Partitions for sbatch and srun, each with a name and optionally its nodes, shared paths and limits. The first is the default.",
-	[]client.Partition{}, settings.NamedList(maxPartitions, func(p client.Partition) (string, error) { return p.Name, check(p) }))
+	entries{}, checkAll)
+
+func checkAll(list entries) error {
+	return settings.NamedList(maxPartitions, func(e entry) (string, error) { return e.Name, check(e.partition()) })(list)
+}
 
 func check(p client.Partition) error {
 	for _, entry := range p.Paths {
@@ -54,6 +58,12 @@ func check(p client.Partition) error {
 			return errors.New("memory_per_cpu must be a size of at least 4MiB, such as 2GiB")
 		}
 	}
+	if size, err := units.ParseSize(p.Tmp); p.Tmp != "" && (err != nil || size < 16<<20) {
+		return errors.New("tmp must be a size of at least 16MiB, such as 20GiB")
+	}
+	if _, err := time.LoadLocation(p.TimeZone); err != nil || p.TimeZone == "Local" {
+		return errors.New("time_zone must be a name such as Europe/Berlin")
+	}
 	switch {
 	case len(p.Paths) > maxPaths:
 		return fmt.Errorf("too many paths: %d (max %d)", len(p.Paths), maxPaths)
@@ -71,7 +81,11 @@ func check(p client.Partition) error {
 
 // List returns the partitions and their nodes.
 func List(state *fsm.State) client.PartitionList {
-	list := client.PartitionList{Partitions: setting.Get(state), Nodes: []client.PartitionNode{}, Elastic: len(pools.All(state)) > 0}
+	list := client.PartitionList{Nodes: []client.PartitionNode{}, Elastic: len(pools.All(state)) > 0}
+	list.Supervised = state.RequireLevel(fsm.SlurmLevel, "").Code == fsm.OK
+	for _, e := range setting.Get(state) {
+		list.Partitions = append(list.Partitions, e.partition())
+	}
 	if len(list.Partitions) == 0 {
 		list.Partitions = builtIn
 	}
@@ -88,8 +102,11 @@ func List(state *fsm.State) client.PartitionList {
 		}
 		if len(node.Partitions) > 0 {
 			list.Nodes = append(list.Nodes, node)
+			list.Offered = append(list.Offered, fsm.AccountPaths(n.Abilities)...)
 		}
 	}
+	slices.Sort(list.Offered)
+	list.Offered = slices.Compact(list.Offered)
 	return list
 }
 

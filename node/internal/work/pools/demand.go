@@ -158,6 +158,8 @@ func describe(constraints []fsm.Constraint) string {
 			words = append(words, c.Key+"!="+values)
 		case fsm.Exists:
 			words = append(words, c.Key)
+		case fsm.AnyExists:
+			words = append(words, c.Key+"|"+strings.Join(c.Values, "|"))
 		case fsm.NotExists:
 			words = append(words, "!"+c.Key)
 		}

@@ -39,6 +39,7 @@ var specFields = []specField{
 	{convert: convertKeepTmp, show: showKeepTmp},
 	{convert: convertKernelLimits, show: showKernelLimits},
 	{convert: convertHostAccount, show: showHostAccount},
+	{convert: convertSlurm, admit: admitSlurm, show: showSlurm},
 	{admit: admitInnerMounts},
 	{admit: DeriveNeeds}, // after the fields that give a spec a disk or inputs
 	{convert: convertRetryOptions, show: showRetryOptions},

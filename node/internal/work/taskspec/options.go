@@ -104,7 +104,7 @@ func showRetryOptions(spec *fsm.Spec, t *client.TaskSpec) {
 
 func convertPreemptible(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	spec.Shape.Preemptible = t.Preemptible
-	if t.Preemptible && spec.Shape.OnLost == fsm.OnLostFail {
+	if t.Preemptible && spec.Shape.OnLost == fsm.OnLostFail && t.Slurm == nil {
 		f.Add("preemptible", "runs the task again, which --on-lost fail (on_lost) forbids: leave out one of them")
 	}
 	if t.Preemptible && spec.KillGrace > fsm.MaxPreemptibleGrace {

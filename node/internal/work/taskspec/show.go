@@ -119,6 +119,9 @@ func Show(s *fsm.Spec) *client.TaskSpec {
 		t.Labels = display.Labels(s.Shape.Labels)
 	}
 	for _, c := range s.Shape.Constraints {
+		if c.Op == fsm.AnyExists {
+			continue // see showSlurm
+		}
 		t.Constraints = append(t.Constraints, client.Constraint{Key: c.Key, Op: display.Name(display.OperatorNames, c.Op), Values: c.Values})
 	}
 	showSpecFields(s, t)

@@ -14,9 +14,9 @@ func TestSlurmJobOutlastsAnOutage(t *testing.T) {
 		label                string
 		namespace, age, want time.Duration
 	}{
-		{slurmLabel, 0, 0, 5 * time.Minute},
-		{slurmLabel, 0, 5 * time.Hour, 30 * time.Minute},
-		{slurmLabel, 10 * time.Second, 0, 10 * time.Second},
+		{fsm.SlurmLabel, 0, 0, 5 * time.Minute},
+		{fsm.SlurmLabel, 0, 5 * time.Hour, 30 * time.Minute},
+		{fsm.SlurmLabel, 10 * time.Second, 0, 10 * time.Second},
 		{"other", 0, 0, 0},
 	} {
 		spec := &fsm.Spec{Shape: fsm.Shape{Labels: []fsm.Label{{Key: c.label, Value: "batch"}}}}

@@ -68,6 +68,7 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 		checkBatch(&spec.Steps[i], f)
 		checkVolumeWriters(&spec.Steps[i], &plan.Steps[i], f)
 		m.planNeeds(ctx, c, spec, &spec.Steps[i], &plan.Steps[i], f)
+		m.planStart(plan, spec.Steps[i].Start, &plan.Steps[i], f)
 	}
 	if p := f.Problem(); p != nil {
 		return nil, p

@@ -16,6 +16,7 @@ import (
 	"holdfast/node/internal/lib/display"
 	"holdfast/node/internal/work/jobs"
 	"holdfast/node/internal/work/taskspec"
+	"holdfast/node/internal/work/waiting"
 )
 
 const (
@@ -23,6 +24,9 @@ const (
 	recordPageBytes = 4 << 20
 	taskRecordBytes = 320
 	indexBytes      = 16
+
+	// formerRequeueCode is in the record of a Slurm job because 0.11.0's scontrol requeues no job without it.
+	formerRequeueCode = 213
 )
 
 // RecordQuery selects a page of records, as a client.JobRecordFilter does.
@@ -77,6 +81,12 @@ func (m *Manager) Records(ctx context.Context, c *pipeline.Caller, q RecordQuery
 		before := page.bytes
 		page.bytes += ShownBytes(&j) + len(j.Plan.Steps[0].Spec)
 		record := client.JobRecord{Job: m.Summary(j, page.running), Mine: j.Owner == c.Principal, Spec: *taskspec.Show(spec)}
+		if record.Steps[0].Tasks.Running < j.Steps[0].Active {
+			record.QueuedFor = waiting.ForQuota(m.Host.State, &spec.Shape)
+		}
+		if spec.Slurm != nil && !spec.RunsOnce() {
+			record.Spec.RetryExitCodes = []int{formerRequeueCode}
+		}
 		next, err := page.addElements(ctx, &j, from, &record)
 		if err != nil {
 			return list, err
@@ -166,7 +176,7 @@ func (p *recordPage) addElements(ctx context.Context, j *fsm.Job, from int, reco
 		case started:
 			task.Index, task.Stopping = index, stopping
 			record.Started = append(record.Started, task)
-			p.bytes += taskRecordBytes
+			p.bytes += taskRecordBytes + len(task.Message)
 		case ended:
 			cancelled.add(index)
 		default:
@@ -185,7 +195,7 @@ func (p *recordPage) taskRecord(ctx context.Context, j *fsm.Job, t fsm.JobTask) 
 	if err != nil {
 		return task, false, err
 	}
-	task.ID = t.ID.String()
+	task.ID, task.Restarts = t.ID.String(), t.Restarts
 	if v == nil || v.Owner != j.Owner { // the latter is reused, and may not be the caller's to read
 		task.State = t.End.String()
 		return task, t.End != 0, nil
@@ -200,6 +210,7 @@ func (p *recordPage) taskRecord(ctx context.Context, j *fsm.Job, t fsm.JobTask) 
 	}
 	if r := taskspec.ResultOf(v); r != nil {
 		task.Reason, task.Signal, task.Usage = r.Reason, r.Signal, r.Usage
+		task.Message, task.LimitReached = r.Message, v.Result != nil && v.Result.Reached != 0
 		if r.ExitCode != nil {
 			task.ExitCode = *r.ExitCode
 		}

@@ -137,13 +137,16 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 		step.Timeout = client.Duration(spec.Shape.RunTimeout)
 		step.MaxParallel = plan.MaxParallel
 		out.Held = out.Held || spec.Shape.Held && !p.State.Terminal()
-		switch {
+		stalled := plan.Start.KeepWaiting && p.State == fsm.Running && p.Active == 0
+		switch why := m.startReason(&j, i); {
+		case why != nil:
+			setReason(&step, why)
 		case p.State == fsm.Queued && len(p.Waits) > 0:
 			needs := strings.Join(names(p.Waits), ", ")
 			setReason(&step, &client.WaitReason{Code: client.WaitNeeds, Subject: needs, Text: "it needs " + needs})
 		case spec.Shape.Held && p.Active == 0 && !p.State.Terminal():
 			setReason(&step, &client.WaitReason{Code: client.WaitHeld, Text: "its job is held: see holdfast job release"})
-		case p.State == fsm.Queued && slices.ContainsFunc(plan.Needs, func(n fsm.Need) bool { return n.Each }):
+		case (p.State == fsm.Queued || stalled) && slices.ContainsFunc(plan.Needs, func(n fsm.Need) bool { return n.Each }):
 			needs, partners := strings.Join(step.Needs, ", "), "the one of its index"
 			if plan.HasKeys() {
 				partners = "those of its key"
@@ -208,6 +211,9 @@ func (m *Manager) jobWarnings(j *fsm.Job) (warnings []string) {
 	}
 	rerun := fsm.PlanRerun(m.Host.State.View(), j, &fsm.RerunJob{ID: j.ID})
 	for i, step := range j.Plan.Steps {
+		if rerun.Reopens(i) && step.Start.OrderOnly {
+			return append(warnings, fmt.Sprintf("it is stale, because what it needs ran again after it: holdfast job retry --all %s", j.ID))
+		}
 		if rerun.Reopens(i) {
 			return append(warnings, fmt.Sprintf("step %s is stale, because what it needs was retried after it ran: holdfast job retry %s", step.Name, j.ID))
 		}

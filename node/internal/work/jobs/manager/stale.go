@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
@@ -20,15 +21,27 @@ func (m *Manager) RerunDependents(ctx context.Context, c *pipeline.Caller, actio
 	changed := map[fsm.JobID]bool{source.ID: true}
 	for _, id := range m.laterJobs(source) {
 		j, _ := fsm.Jobs.Get(m.Host.State, id.Key())
-		if j.State == fsm.Failed || j.State == fsm.Cancelled || !needsJob(&j, func(id fsm.JobID) bool { return changed[id] }) {
+		if j.State == fsm.Failed || j.State == fsm.Cancelled {
 			continue
 		}
-		rerun := fsm.PlanRerun(m.Host.State.View(), &j, &fsm.RerunJob{ID: id})
-		if rerun.Empty() {
+		var rerun *fsm.Rerun
+		if needsJob(&j, func(id fsm.JobID) bool { return changed[id] }) {
+			rerun = fsm.PlanRerun(m.Host.State.View(), &j, &fsm.RerunJob{ID: id})
+		}
+		isStale := rerun != nil && !rerun.Empty()
+		if !isStale && !m.followed(source, &j) {
+			continue
+		}
+		kept := m.whyKept(source, &j, changed)
+		if kept != "" && !m.Host.State.HasBegun(&j) || kept == "" && !isStale {
 			continue
 		}
 		if len(notes) == maxDependents {
 			return append(notes, fmt.Sprintf("job %s and maybe later ones are stale too: retry them", id))
+		}
+		if kept != "" {
+			notes = append(notes, fmt.Sprintf("job %s ran after it and is stale, but does not run again: %s", id, kept))
+			continue
 		}
 		if err := m.rerunStale(ctx, c, action, source, &j, rerun); err != nil {
 			notes = append(notes, fmt.Sprintf("job %s was computed from it, and is stale until it is retried: %s", id, err))
@@ -38,6 +51,54 @@ func (m *Manager) RerunDependents(ctx context.Context, c *pipeline.Caller, actio
 		notes = append(notes, fmt.Sprintf("job %s was computed from it, and runs again too", id))
 	}
 	return notes
+}
+
+// followed reports whether a job has waited for one that now runs again, other than by a need of that job.
+func (m *Manager) followed(source, j *fsm.Job) bool {
+	step := &j.Plan.Steps[0]
+	if step.Start.Singleton && j.IsNamesake(source) {
+		return true
+	}
+	return slices.ContainsFunc(step.Needs, func(n fsm.Need) bool { // as 0.11.0's sbatch names an element
+		task, found := m.Host.State.Task(n.Task)
+		if !found || task.Shape.Step.Job != source.ID || !task.Shape.IsSlurm() {
+			return false
+		}
+		var spec fsm.Spec
+		return fsm.Unmarshal(task.SpecBytes, &spec) == nil && fsm.FindJobTask(m.Host.State, task.Shape.Step, spec.Element.Position).ID != n.Task
+	})
+}
+
+// whyKept says why a stale job does not run again by itself, or returns "".
+func (m *Manager) whyKept(source, j *fsm.Job, changed map[fsm.JobID]bool) string {
+	spec := j.Plan.Steps[0].Template()
+	begun := m.Host.State.HasBegun(j)
+	usesResults := func(n fsm.Need) bool {
+		return changed[n.Job] && n.Element == 0 && !n.Started && !n.Failed && !(begun && standsForSingleton(spec, n))
+	}
+	switch {
+	case source.Plan.Steps[0].Start.OrderOnly || j.Plan.Steps[0].Start.OrderOnly:
+		return "its dependency only sets the order, as in Slurm"
+	case spec.RunsOnce() && begun:
+		return "it has --no-requeue"
+	case !slices.ContainsFunc(j.Plan.Steps, func(s fsm.StepPlan) bool { return slices.ContainsFunc(s.Needs, usesResults) }):
+		return "it waited only as a singleton, for one element, or for a failure"
+	}
+	return ""
+}
+
+// standsForSingleton reports whether sbatch has added a need for --dependency=singleton, as it does below fsm.SlurmLevel.
+func standsForSingleton(spec *fsm.Spec, n fsm.Need) bool {
+	if spec.Slurm != nil || !spec.Shape.IsSlurm() {
+		return false
+	}
+	for _, variable := range spec.Env {
+		if list, ok := strings.CutPrefix(variable, "SLURM_JOB_DEPENDENCY="); ok {
+			words := strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ':' })
+			return slices.Contains(words, "singleton") && !slices.Contains(words, fmt.Sprint(uint64(n.Job)))
+		}
+	}
+	return false
 }
 
 // laterJobs returns the jobs that could depend on one, oldest first.

@@ -1,0 +1,144 @@
+// Package slurmjob runs the attempts of Slurm jobs under the node's own supervisor, and is the
+// node's end of the lines that they exchange. See package supervisor.
+//
+// Each attempt has one goroutine, which writes to the supervisor and ends with the attempt.
+package slurmjob
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"holdfast/fsm"
+	"holdfast/node/internal/framework/attempt"
+	"holdfast/node/internal/framework/feature"
+	"holdfast/node/rpc"
+	"holdfast/node/worker"
+	"holdfast/sandbox"
+	"holdfast/sandbox/supervisor"
+)
+
+// supervisorBytes are added to a job's memory limit, so that its script has all that it asked for.
+const supervisorBytes = 3 << 20
+
+// stored is what the tasks of a job have in common, and so leave to it.
+type stored struct {
+	Payload  []byte   `cbor:"1,keyasint"`
+	Env      []string `cbor:"2,keyasint,omitempty"`
+	Restarts int64    `cbor:"3,keyasint,omitempty"`
+}
+
+var fetch = attempt.DefineMethod("slurm.job", func(_ context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (stored, error) {
+	ref := task.Shape.Step
+	j, found := fsm.Jobs.Get(h.State, ref.Job.Key())
+	if !found || task.Spec.Slurm == nil {
+		return stored{}, rpc.Errorf(rpc.CodeInvalid, "task %s is not part of a Slurm job: submit it with sbatch", task.ID)
+	}
+	spec := j.Plan.Steps[ref.Step].Template()
+	job := stored{Env: spec.Env, Restarts: fsm.Restarts(h.State, task.TaskView)}
+	if !spec.RunsOnce() { // the supervisor would take a retry that somebody asked for to be a restore
+		job.Restarts += fsm.FindJobTask(h.State, ref, task.Spec.Element.Position).Restarts
+	}
+	for _, part := range spec.Secrets {
+		job.Payload = append(job.Payload, part.Value...)
+	}
+	return job, nil
+})
+
+// Hook replaces the command of a Slurm job by the supervisor. It needs the attempt's host account.
+var Hook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) error {
+	if a.Spec.Slurm == nil {
+		return nil
+	}
+	if a.Batch != nil {
+		return &worker.SpecError{Err: errors.New("a Slurm job cannot run in batches")}
+	}
+	job, err := fetch.Call(ctx, a, struct{}{})
+	if err != nil {
+		return err
+	}
+	for _, variable := range job.Env {
+		name, value, _ := strings.Cut(variable, "=")
+		a.SetEnv(name, value)
+	}
+	if job.Restarts > 0 {
+		a.SetEnv("SLURM_RESTART_COUNT", fmt.Sprint(job.Restarts))
+	}
+	groups := a.Sandbox.Account.Groups
+	if at := slices.IndexFunc(groups, func(g sandbox.Group) bool { return g.ID == a.Spec.Slurm.Group }); at > 0 {
+		groups[0], groups[at] = groups[at], groups[0]
+	} else if a.Spec.Slurm.Group != 0 {
+		return &worker.SpecError{Err: fmt.Errorf("its account has lost the group %d, in which it was submitted", a.Spec.Slurm.Group)}
+	}
+	limits := &a.Sandbox.Limits
+	limits.TmpBytes = cmp.Or(limits.TmpBytes, limits.MemoryBytes/2)
+	limits.MemoryBytes += supervisorBytes
+	a.Sandbox.Program, a.Sandbox.Command = supervisor.Program, supervisor.Command
+	return connect(a, job.Payload)
+}
+
+// connect gives the supervisor its payload, and answers its questions.
+func connect(a *attempt.Attempt, payload []byte) error {
+	input, answers, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	notes := &noteReader{log: a.Streams.Stdout, questions: make(chan string, 1)}
+	a.Sandbox.StdinFile, a.Streams.Stdout = input, notes
+	started, closed, gone := make(chan sandbox.Instance, 1), make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(gone)
+		_, _ = answers.Write(payload) // writes fail only once the attempt is over
+		var instance sandbox.Instance
+		var questions <-chan string
+		for {
+			select {
+			case instance = <-started:
+				questions = notes.questions
+			case question := <-questions:
+				fmt.Fprintln(answers, answer(a, instance, question))
+			case <-closed:
+				return
+			}
+		}
+	}()
+	a.OnStart(func(instance sandbox.Instance) { started <- instance })
+	a.OnFinish(func(_ context.Context, exit *worker.Exit) {
+		if notes.requeue.Load() && !a.Spec.RunsOnce() && exit.Reason != fsm.EndLost {
+			exit.Reason, exit.Code, exit.Message = fsm.EndRequeued, 0, "it asked to be requeued"
+		}
+	})
+	a.Defer(func() {
+		close(closed)
+		answers.Close()
+		input.Close()
+		<-gone
+	})
+	return nil
+}
+
+func answer(a *attempt.Attempt, instance sandbox.Instance, question string) string {
+	if question == supervisor.AskStop {
+		return a.StopReason().String()
+	}
+	native, ok := instance.(*sandbox.Sandbox)
+	if !ok {
+		return ""
+	}
+	var limits []string
+	reached := native.LimitsReached()
+	if reached.TmpFull {
+		limits = append(limits, "/tmp was full or nearly full, so results may be incomplete: ask for more with --tmp")
+	}
+	if reached.ShmFull {
+		limits = append(limits, "/dev/shm was full or nearly full: raise --mem, of which it holds half")
+	}
+	if reached.PIDsReached {
+		limits = append(limits, fmt.Sprintf("the job reached its limit of %d processes and threads, which grows with its CPUs", a.Spec.PIDs))
+	}
+	return strings.Join(limits, "; ")
+}

@@ -1,0 +1,53 @@
+package slurmjob
+
+import (
+	"bytes"
+	"io"
+	"sync/atomic"
+
+	"holdfast/sandbox/supervisor"
+)
+
+// maxNoteBytes is more than any note has. The job can write whatever it likes.
+const maxNoteBytes = 32
+
+// noteReader takes the supervisor's notes, which run from a NUL to a line break, out of its standard output.
+type noteReader struct {
+	log       io.Writer
+	questions chan string
+	requeue   atomic.Bool
+
+	note []byte // the start of one
+}
+
+func (r *noteReader) Write(p []byte) (int, error) {
+	for rest := p; len(rest) > 0; {
+		if len(r.note) == 0 {
+			text, _, _ := bytes.Cut(rest, []byte{0})
+			if _, err := r.log.Write(text); err != nil {
+				return 0, err
+			}
+			rest = rest[len(text):]
+		}
+		part, after, complete := bytes.Cut(rest, []byte{'\n'})
+		r.note = append(r.note, part[:min(len(part), maxNoteBytes-len(r.note))]...)
+		if complete {
+			r.take(string(r.note))
+			r.note = r.note[:0]
+		}
+		rest = after
+	}
+	return len(p), nil
+}
+
+func (r *noteReader) take(note string) {
+	switch note {
+	case supervisor.NoteRequeue, supervisor.NoteCancel:
+		r.requeue.Store(note == supervisor.NoteRequeue)
+	case supervisor.AskStop, supervisor.AskLimits:
+		select {
+		case r.questions <- note:
+		default: // the supervisor asks one at a time
+		}
+	}
+}

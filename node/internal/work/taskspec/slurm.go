@@ -1,0 +1,67 @@
+package taskspec
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/framework/problem"
+)
+
+func convertSlurm(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
+	job := t.Slurm
+	if job == nil {
+		return
+	}
+	if !t.HostAccount || !spec.Shape.IsSlurm() || t.Image != "" || t.Writable || len(t.Secrets) == 0 {
+		f.Add("slurm", "is for the jobs of sbatch and srun: use holdfast slurm")
+	}
+	if digest, err := hex.DecodeString(job.ScriptSHA256); err != nil || len(digest) != 0 && len(digest) != sha256.Size {
+		f.Add("slurm.script_sha256", "must have 64 hexadecimal digits")
+	}
+	spec.Slurm = &fsm.SlurmJob{ScriptSHA256: job.ScriptSHA256, Group: job.Group}
+	if job.Exclusive {
+		spec.Shape.Sharing = fsm.Exclusive
+	}
+	for _, list := range job.AnyLabel {
+		keys := strings.SplitN(list, "|", maxValues+1)
+		if len(keys) < 2 || len(keys) > maxValues || len(spec.Shape.Constraints) >= maxConstraints {
+			f.Add("slurm.any_label", "takes 2 to %d keys in a list, and %d lists and constraints in all", maxValues, maxConstraints)
+			return
+		}
+		for _, key := range keys {
+			f.Text("slurm.any_label", key, 1, maxKey)
+		}
+		spec.Shape.Constraints = append(spec.Shape.Constraints, fsm.Constraint{Key: keys[0], Op: fsm.AnyExists, Values: keys[1:]})
+	}
+}
+
+// admitSlurm also keeps the jobs of older clients off the node of an exclusive one.
+func admitSlurm(s *Admitter, _ string, spec *fsm.Spec, prefix string) *problem.Error {
+	if spec.Shape.Sharing == 0 && spec.Shape.IsSlurm() && s.RequireLevel(fsm.SlurmLevel, "").Code == fsm.OK {
+		spec.Shape.Sharing = fsm.Shared
+	}
+	if spec.Slurm == nil || spec.Slurm.Group == 0 {
+		return nil
+	}
+	if !slices.ContainsFunc(spec.RunAs.Account.Groups, func(g fsm.HostGroup) bool { return g.ID == spec.Slurm.Group }) {
+		return problem.InvalidAt(prefix+"slurm.group", "%d is not a supplementary group of your host account: see holdfast whoami", spec.Slurm.Group)
+	}
+	return nil
+}
+
+func showSlurm(spec *fsm.Spec, t *client.TaskSpec) {
+	if spec.Slurm == nil {
+		return
+	}
+	// The digest is left out, since it would let a colleague test guesses at the script.
+	t.Slurm = &client.SlurmJob{Group: spec.Slurm.Group, Exclusive: spec.Shape.Sharing == fsm.Exclusive}
+	for _, c := range spec.Shape.Constraints {
+		if c.Op == fsm.AnyExists {
+			t.Slurm.AnyLabel = append(t.Slurm.AnyLabel, c.Key+"|"+strings.Join(c.Values, "|"))
+		}
+	}
+}
