@@ -172,9 +172,6 @@ func checkSupported(options Options) error {
 	if o, ok := options.Last(namesIn(unsupported)...); ok {
 		return o.Errorf("this option is not supported")
 	}
-	if o, ok := options.Last("begin"); ok && !strings.EqualFold(o.Value, "now") {
-		return o.Errorf("a job cannot wait for a time: use --hold and scontrol release, or holdfast schedule")
-	}
 	return nil
 }
 

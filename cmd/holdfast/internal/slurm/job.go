@@ -11,6 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/lazyregexp"
+	"holdfast/sandbox/supervisor"
 )
 
 const (
@@ -19,37 +20,45 @@ const (
 	// ClusterName is what scripts and reports call the cluster.
 	ClusterName = "holdfast"
 
-	// requeueCode is the exit code with which runtime/job asks for another attempt.
-	requeueCode = 213
-	maxRequeues = 1000
 	// maxNameBytes and maxNeeds are limits of a job.
 	maxNameBytes, maxNeeds = 128, 100
 	defaultPriority        = 50
 )
+
+var errOldCluster = errors.New("needs feature level 12: ask an admin to upgrade the cluster")
 
 // Submission is all that decides about a job.
 type Submission struct {
 	Options     Options // from every source
 	Script      *Script // nil if Interactive
 	Arguments   []string
-	Interactive bool // the job waits for StepCommand, which runs Arguments
+	Interactive bool // the job waits for StepCommands, which run Arguments
 
 	Cluster *client.PartitionList
 	Host    string // the submitter's
 	Dir     string // of the submission
 	Home    string // the submitter's HOME, which may lead to the account's through a link
 	Umask   int
-	UID     int      // the submitter's
+	UID     int // the submitter's
+	GID     int // the submitter's current one
+	Limits  supervisor.Limits
 	Environ []string // NAME=VALUE
 
 	// LoginEnviron returns the variables of a fresh login, for jobs that do not export all.
 	LoginEnviron func() []string
 	// Resolve follows the links in the path of a directory.
 	Resolve func(dir string) (string, error)
+	// Element turns the SLURM_JOB_ID of an element into its array and index.
+	Element func(Ref) (Ref, error)
+
+	// The next two are for clusters below feature level 12.
 	// Task returns the ID of an element's task, for a dependency on it.
 	Task func(Ref) (string, error)
 	// Namesakes returns the IDs of the submitter's unfinished jobs of a name, newest first.
 	Namesakes func(name string) ([]string, error)
+
+	// Cautions are set by Job. They warn of what is harmless to most scripts, so they must not get in the way of a job's ID.
+	Cautions []string
 }
 
 // builder makes a job for one partition. It keeps the first error, and goes on with harmless values.
@@ -59,7 +68,9 @@ type builder struct {
 	nodes     []client.PartitionNode // on which the job could run
 	step      client.StepSpec
 	env       map[string]string
-	settings  []string // assignments for runtime/job
+	settings  supervisor.Settings
+	slurm     client.SlurmJob
+	cautions  []string
 	warnings  []string
 	err       error
 
@@ -73,8 +84,6 @@ func (b *builder) check(o Option, err error) {
 		b.fail(o.Errorf("%w", err))
 	}
 }
-
-func (b *builder) set(name, value string) { b.settings = append(b.settings, name+"="+quote(value)) }
 
 // Job returns the job, and warnings for its submitter. Of several partitions it takes the first that fits.
 func (s *Submission) Job() (*client.JobSpec, []string, error) {
@@ -92,6 +101,7 @@ func (s *Submission) Job() (*client.JobSpec, []string, error) {
 		b := &builder{Submission: s, partition: p, env: map[string]string{}}
 		job := b.build()
 		if b.err == nil {
+			s.Cautions = b.cautions
 			return job, b.warnings, nil
 		}
 		err = cmp.Or(err, b.err)
@@ -109,6 +119,10 @@ func (s *Submission) partitions() (chosen []client.Partition, err error) {
 		if i := slices.IndexFunc(all, func(p client.Partition) bool { return p.Name == name }); i >= 0 {
 			chosen = append(chosen, all[i])
 		}
+	}
+	if _, once := s.noRequeue(); once { // a preemption would end it
+		risk := map[bool]int{true: 1}
+		slices.SortStableFunc(chosen, func(a, b client.Partition) int { return risk[a.Preemptible] - risk[b.Preemptible] })
 	}
 	if len(chosen) > 0 {
 		return chosen, nil
@@ -140,13 +154,26 @@ func (b *builder) build() *client.JobSpec {
 	if b.err != nil {
 		return nil // before the requests for dependencies
 	}
-	b.chooseDependencies(name)
+	b.chooseStart(name)
 	b.pack()
+	b.checkExpiry()
 	b.step.Env = b.env
 	b.step.Labels = map[string]string{Label: b.partition.Name}
 	b.step.AllowHosts = b.partition.AllowHosts
 	shown := strings.ToValidUTF8(printable(name)[:min(len(printable(name)), maxNameBytes)], "")
 	return &client.JobSpec{Name: shown, Steps: []client.StepSpec{b.step}, Held: b.Options.Has("hold")}
+}
+
+// checkExpiry warns of a credential that ends soon, or before an interactive job's time limit.
+func (b *builder) checkExpiry() {
+	expiry := b.Cluster.Expiry
+	if expiry == nil {
+		return
+	}
+	if expiry.Soon || b.Interactive && time.Until(expiry.At) < time.Duration(b.step.Timeouts.Run) {
+		b.cautions = append(b.cautions, fmt.Sprintf("your sign-in or token expires at %s, which ends srun and sbatch --wait but no batch job: see docs/run/slurm.md#a-lasting-credential",
+			timeText(expiry.At, "")))
+	}
 }
 
 // describe sets the variables that do not depend on resources.
@@ -156,19 +183,22 @@ func (b *builder) describe(name string) {
 		"JOB_NAME": name, "JOB_PARTITION": b.partition.Name, "CLUSTER_NAME": ClusterName, "SUBMIT_DIR": b.Dir, "SUBMIT_HOST": b.Host,
 		"JOB_USER": account.Name, "JOB_UID": itoa(account.UID), "JOB_GID": itoa(account.GID),
 		"JOB_ACCOUNT": b.Options.Value("account"), "JOB_QOS": b.Options.Value("qos"), "JOB_COMMENT": b.Options.Value("comment"),
-		"JOB_CONSTRAINTS": b.Options.Value("constraint"), "JOB_DEPENDENCY": b.Options.Value("dependency"),
+		"JOB_CONSTRAINTS": b.Options.Value("constraint"), "JOB_DEPENDENCY": b.shownDependency(),
 	} {
 		if value != "" {
 			b.env["SLURM_"+variable] = value
 		}
 	}
-	b.set("umask", fmt.Sprintf("%04o", b.Umask))
+	isCurrent := func(g client.HostGroup) bool { return int64(g.ID) == int64(b.GID) }
+	if b.Cluster.Supervised && int64(b.UID) == int64(account.UID) && slices.ContainsFunc(account.Groups, isCurrent) {
+		b.slurm.Group, b.env["SLURM_JOB_GID"] = uint32(b.GID), itoa(b.GID)
+	}
 }
 
 // launchPattern finds a line that runs srun unconditionally. Others are checked when they run.
 var launchPattern = lazyregexp.New(`^(?:(?:time|exec|\w+=\S*)\s+)*srun\s(.*)`)
 
-// checkScript refuses at submission what runtime/srun would refuse only after a wait in the queue.
+// checkScript refuses at submission what srun would refuse only after a wait in the queue.
 func (b *builder) checkScript() {
 	if b.Script == nil {
 		return
@@ -250,7 +280,7 @@ func (b *builder) chooseArray() {
 		return
 	}
 	ranges, limit, limited := strings.Cut(o.Value, "%")
-	indexes, err := ParseIndexes(ranges)
+	indexes, err := ParseIndexes(strings.TrimSuffix(ranges, ","))
 	if err != nil || len(indexes) == 0 {
 		b.check(o, cmp.Or(err, errors.New("names no index")))
 		return
@@ -283,28 +313,24 @@ func (b *builder) chooseSignal() {
 	if strings.ContainsAny(m[1], "Bb") {
 		target = "batch"
 	}
-	b.set("signal", name)
-	b.set("signal_target", target)
-	b.set("signal_seconds", itoa(number(cmp.Or(m[3], "60"))))
+	b.settings.Signal, b.settings.SignalTarget, b.settings.SignalSeconds = name, target, number(cmp.Or(m[3], "60"))
+}
+
+func (s *Submission) noRequeue() (Option, bool) {
+	o, _ := s.Options.Last("requeue", "no-requeue")
+	return o, o.Name == "no-requeue"
 }
 
 func (b *builder) chooseRequeue() {
-	b.step.Preemptible = b.partition.Preemptible
-	b.set("preemptible", strconv.FormatBool(b.partition.Preemptible))
-	b.set("grace", itoa(int64(time.Duration(b.step.Timeouts.Grace)/time.Second)))
-	o, _ := b.Options.Last("requeue", "no-requeue")
-	if o.Name == "no-requeue" && b.partition.Preemptible {
-		b.check(o, fmt.Errorf("partition %s is preemptible, so its jobs may run again: choose another", b.partition.Name))
+	o, once := b.noRequeue()
+	b.step.Preemptible, b.settings.Requeue = b.partition.Preemptible, !once && !b.Interactive
+	switch {
+	case b.settings.Requeue:
+	case b.Cluster.Supervised || !b.partition.Preemptible:
+		b.step.OnLost = "fail"
+	case once:
+		b.check(o, fmt.Errorf("partition %s is preemptible, so this %w", b.partition.Name, errOldCluster))
 	}
-	if o.Name == "no-requeue" || b.Interactive {
-		if !b.partition.Preemptible {
-			b.step.OnLost = "fail"
-		}
-		return
-	}
-	b.set("requeue_code", itoa(requeueCode))
-	b.step.RetryExitCodes = []int{requeueCode}
-	b.step.Retry = client.Retry{Limit: maxRequeues, Backoff: client.Duration(time.Millisecond)}
 }
 
 // choosePriority lets a nice job yield to its owner's others.
@@ -318,56 +344,4 @@ func (b *builder) choosePriority() {
 		b.check(o, errors.New("want a number that is not negative"))
 	}
 	b.step.Priority = new(defaultPriority - (min(nice, 100*defaultPriority)+99)/100)
-}
-
-func (b *builder) chooseDependencies(name string) {
-	o, _ := b.Options.Last("dependency")
-	if strings.Contains(o.Value, "?") {
-		b.check(o, errors.New("alternatives with ? are not supported"))
-		return
-	}
-	previous := "afterany" // the kind of a bare ID, as in afterok:1,2
-	for _, entry := range strings.FieldsFunc(o.Value, func(r rune) bool { return r == ',' }) {
-		kind, ids, hasIDs := strings.Cut(entry, ":")
-		if _, err := ParseRef(entry); err == nil {
-			kind, ids, hasIDs = "", entry, true
-		}
-		switch {
-		case kind == "singleton":
-			namesakes, err := b.Namesakes(name)
-			b.check(o, err)
-			b.step.AfterAny = append(b.step.AfterAny, namesakes[:min(len(namesakes), maxNeeds)]...)
-		case !hasIDs || !slices.Contains([]string{"", "afterok", "afterany", "aftercorr"}, kind):
-			b.check(o, errors.New("want singleton, or afterok, afterany or aftercorr with the IDs of jobs; no other kind is supported"))
-		default:
-			previous = cmp.Or(kind, previous)
-			for id := range strings.SplitSeq(ids, ":") {
-				b.check(o, b.addNeed(previous, id))
-			}
-		}
-	}
-	// A job that must succeed has also finished, and a step takes the weaker of two needs.
-	b.step.AfterAny = slices.DeleteFunc(b.step.AfterAny, func(id string) bool { return slices.Contains(b.step.Needs, id) })
-}
-
-func (b *builder) addNeed(kind, text string) error {
-	ref, err := ParseRef(text)
-	if err != nil {
-		return err
-	}
-	id := ref.JobID()
-	if !ref.IsWholeJob() {
-		if id, err = b.Task(ref); err != nil {
-			return err
-		}
-	}
-	switch {
-	case kind == "afterany":
-		b.step.AfterAny = append(b.step.AfterAny, id)
-	case kind == "aftercorr" && b.step.Array != "":
-		b.step.AfterEach = append(b.step.AfterEach, id)
-	default:
-		b.step.Needs = append(b.step.Needs, id)
-	}
-	return nil
 }

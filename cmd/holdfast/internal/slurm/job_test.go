@@ -1,23 +1,23 @@
 package slurm
 
 import (
-	"archive/tar"
+	"bufio"
 	"bytes"
-	"compress/gzip"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"holdfast/client"
+	"holdfast/sandbox/supervisor"
 )
 
 func testCluster() *client.PartitionList {
 	return &client.PartitionList{
+		Supervised:  true,
 		HostAccount: &client.HostAccount{Name: "ada", UID: 1500, GID: 1500, Home: "/home/ada"},
 		Partitions: []client.Partition{
 			{Name: "batch", Paths: []string{"/lab:rw", "/apps", "/linked:rw"}},
@@ -42,6 +42,7 @@ func submission(body string) (*Submission, error) {
 		Environ:      []string{"KEY=private", "OTHER=1", "HOLDFAST_TOKEN=hf_x", "HOME=/elsewhere", "BASH_FUNC_module%%=() { :; }"},
 		LoginEnviron: func() []string { return []string{"LOGIN=1"} },
 		Resolve:      func(dir string) (string, error) { return strings.Replace(dir, "/linked", "/mnt/real", 1), nil },
+		Element:      func(r Ref) (Ref, error) { return r, nil },
 		Task:         func(Ref) (string, error) { return "t7", nil },
 		Namesakes:    func(string) ([]string, error) { return []string{"j5", "j4"}, nil },
 	}, nil
@@ -58,10 +59,10 @@ func jobOf(body string) (*client.JobSpec, []string, error) {
 func TestDirectivesBecomeASpec(t *testing.T) {
 	const gib = 1 << 30
 	for directives, wants := range map[string][]string{
-		"":                                  {fmt.Sprintf(`"cpu_millis":1000,"memory_bytes":%d`, 2*gib), `"work_dir":"/lab/run"`, `"retry_exit_codes":[213]`},
+		"":                                  {fmt.Sprintf(`"cpu_millis":1000,"memory_bytes":%d`, 2*gib), `"work_dir":"/lab/run"`, `"command":["sbatch"]`},
 		"-n 2 -c 3 --mem-per-cpu=1G":        {fmt.Sprintf(`"cpu_millis":6000,"memory_bytes":%d`, 6*gib), `"SLURM_NTASKS":"2"`},
 		"--exclusive --mem=0":               {fmt.Sprintf(`"cpu_millis":8000,"memory_bytes":%d`, 16*gib)},
-		"--exclusive --mem=32G":             {`"cpu_millis":16000`},
+		"--exclusive --mem=32G":             {`"cpu_millis":16000`, `"exclusive":true`},
 		"-c 12 --mem=0":                     {fmt.Sprintf(`"memory_bytes":%d`, 64*gib)},
 		"-t 2-0:00":                         {`"run":"48h0m0s"`},
 		"-t 1:30 -N 1-4":                    {`"run":"2m0s"`},
@@ -72,8 +73,13 @@ func TestDirectivesBecomeASpec(t *testing.T) {
 		"-p gpu -G2 --mem-per-gpu=4G":       {fmt.Sprintf(`"memory_bytes":%d`, 8*gib)},
 		"-p old,batch,gpu --gres=gpu":       {`"slurm.partition":"gpu"`},
 		"-a 9,1-7:2,3%2":                    {`"array":"1-9:2"`, `"max_parallel":2`, `"SLURM_JOB_STDOUT":"slurm-%A_%a.out"`},
-		"-d afterok:1:2,3,afterany:2:4_1":   {`"needs":["j1","j2","j3"]`, `"after_any":["t7"]`},
-		"-d singleton":                      {`"after_any":["j5","j4"]`},
+		"-d afterok:1:2,3,afterany:2:4_1":   {`{"job":"j3","has":"succeeded"}`, `{"job":"j4","index":1,"has":"finished"}`},
+		"-d singleton":                      {`"singleton":true`},
+		"-d after:1+5,afternotok:2":         {`"has":"started","delay":"5m0s"`, `"has":"failed"`},
+		"--kill-on-invalid-dep=no -a 1-3,":  {`"keep_waiting":true`, `"array":"1-3"`},
+		"-C (amd|intel)&name":               {`"any_label":["amd|intel"]`, `{"key":"name","op":"exists"}`},
+		"-p gpu --no-requeue":               {`"on_lost":"fail"`, `"preemptible":true`},
+		"-p gpu,batch --no-requeue":         {`"slurm.partition":"batch"`},
 		"-a 1-2 -d aftercorr:3":             {`"after_each":["j3"]`},
 		"-C intel -x a9,c[1-4]":             {`"constraints":[{"key":"intel","op":"exists"}]`},
 		"-x a":                              {`{"key":"name","op":"not_in","values":["a"]}`},
@@ -98,9 +104,9 @@ func TestDirectivesBecomeASpec(t *testing.T) {
 
 func TestRefusalsNameTheirLine(t *testing.T) {
 	for _, directives := range []string{
-		"-N 2", "-n 8 --ntasks-per-node=4", "-w a,b", "-w b", "hetjob", "--begin=16:00", "--container-image=x", "--deadline=now",
-		"-d afternotok:1", "-d after:1", "-d afterok:1?afterok:2", "-d afterok:", "-C a|b", "-C amd", "-p old", "-c 17", "--mem=65G", "--gres=gpu",
-		"-p gpu -G a100:1", "-p gpu -t 2:00:00", "-p gpu -t 0", "-p gpu --no-requeue", "--mem-per-gpu=1G", "--mem=1 --mem-per-cpu=1", "-a 1-2000000", "-a 1%x",
+		"-N 2", "-n 8 --ntasks-per-node=4", "-w a,b", "-w b", "hetjob", "--begin=soon", "--container-image=x", "--deadline=now",
+		"-d afterok:1+5", "-d expand:1", "-C intel|a&name", "-d afterok:1?afterok:2", "-d afterok:", "-C a|b", "-C amd", "-p old", "-c 17", "--mem=65G", "--gres=gpu",
+		"-p gpu -G a100:1", "-p gpu -t 2:00:00", "-p gpu -t 0", "--mem-per-gpu=1G", "--mem=1 --mem-per-cpu=1", "-a 1-2000000", "-a 1%x",
 		"-o /tmp/log", "-o /apps/log", "-p gpu -o /home/ada/log", "-e ../../log", "--signal=X", "--ti=5", "--nosuch", "stray", "-J 'a",
 	} {
 		if _, _, err := jobOf("#SBATCH " + directives); err == nil || !strings.HasPrefix(err.Error(), "job.sh:2: ") {
@@ -179,20 +185,14 @@ func unpack(t *testing.T, job *client.JobSpec, name string) string {
 	for _, secret := range job.Steps[0].Secrets {
 		bundle = append(bundle, secret.ValueBase64...)
 	}
-	plain, err := gzip.NewReader(bytes.NewReader(bundle))
+	p, err := supervisor.Unpack(bufio.NewReader(bytes.NewReader(bundle)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for files := tar.NewReader(plain); ; {
-		header, err := files.Next()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if header.Name == name {
-			text, _ := io.ReadAll(files)
-			return string(text)
-		}
+	if name == "environment" {
+		return strings.Join(append(p.Environ, ""), "\x00")
 	}
+	return p.Script
 }
 
 func TestEnvironmentAndScriptAreOnlyInSecrets(t *testing.T) {

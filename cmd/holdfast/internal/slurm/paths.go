@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"holdfast/client"
+	"holdfast/sandbox/supervisor"
 )
 
 func within(file, dir string) bool { return file == dir || strings.HasPrefix(file, dir+"/") }
@@ -102,10 +103,25 @@ func (b *builder) choosePaths() {
 	if b.Dir != "/tmp" {
 		b.share(b.Dir)
 	}
+	b.checkOffered(b.step.WorkDir)
 	if b.Script != nil && b.Script.Path != "" {
 		b.env["SLURM_JOB_COMMAND"] = b.Script.Path
 	}
 	b.chooseLogs()
+}
+
+// checkOffered warns if a job sees only a part of the shared tree that it works in. The rest would look empty.
+func (b *builder) checkOffered(dir string) {
+	m, mounted := b.deepestMount(dir)
+	ofPartition := slices.ContainsFunc(b.partition.Paths, func(entry string) bool {
+		real, _ := b.Resolve(strings.TrimSuffix(entry, ":rw"))
+		return real == m.Source
+	})
+	at := slices.IndexFunc(b.Cluster.Offered, func(tree string) bool { return within(dir, tree) && !b.has(tree) })
+	if mounted && at >= 0 && !ofPartition && m.Source != b.Cluster.HostAccount.Home {
+		b.cautions = append(b.cautions, fmt.Sprintf("the job sees %s, but not the rest of %s: an admin can add that to the paths of partition %s in the setting slurm.partitions",
+			m.Target, b.Cluster.Offered[at], b.partition.Name))
+	}
 }
 
 func absolute(file, dir string) string {
@@ -149,7 +165,7 @@ func (b *builder) checkShared(pattern string, write bool) error {
 	if pattern == "/dev/null" {
 		return nil
 	}
-	file := expandName(pattern, map[byte]string{'u': b.Cluster.HostAccount.Name, 'x': b.Options.Value("job-name")})
+	file := supervisor.ExpandName(pattern, map[byte]string{'u': b.Cluster.HostAccount.Name, 'x': b.Options.Value("job-name")})
 	m, mounted := b.deepestMount(file)
 	if mounted && (m.Writable || !write) {
 		return nil
@@ -166,24 +182,4 @@ func (b *builder) checkShared(pattern string, write bool) error {
 		}
 	}
 	return fmt.Errorf("%s is not in a directory that the job can use for it; these are writable: %s", file, cmp.Or(strings.Join(shared, ", "), "none"))
-}
-
-// expandName fills in a pattern for a log file, as runtime/common does. It keeps the symbols that values lacks.
-func expandName(pattern string, values map[byte]string) string {
-	if strings.Contains(pattern, `\`) {
-		return strings.ReplaceAll(pattern, `\`, "")
-	}
-	return symbolPattern().ReplaceAllStringFunc(pattern, func(symbol string) string {
-		letter, width := symbol[len(symbol)-1], int(min(number(symbol[1:len(symbol)-1]), 10))
-		value, known := values[letter]
-		switch {
-		case letter == '%':
-			return "%"
-		case !known:
-			return symbol
-		case strings.IndexByte("AajJnt", letter) >= 0:
-			return strings.Repeat("0", max(0, width-len(value))) + value
-		}
-		return value
-	})
 }

@@ -5,16 +5,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-)
 
-// elementBase is added to the number of an element's task to give its SLURM_JOB_ID, since
-// jobs and tasks are numbered separately. runtime/common knows it too.
-const elementBase = 1_000_000_000
+	"holdfast/sandbox/supervisor"
+)
 
 // Ref names a job, or some elements of an array.
 type Ref struct {
 	Job     int64
 	Indexes []int64 // ascending; nil for the whole job
+	Step    string  // what follows a dot, such as batch
 }
 
 // ParseRef reads 12, 12_3 or 12_[3-5,9].
@@ -45,7 +44,7 @@ func ParseRefs(words []string) (refs []Ref, err error) {
 			if !separates(r) {
 				continue
 			}
-			text, _, _ := strings.Cut(word[start:i], ".") // a step stands for its job
+			text, step, _ := strings.Cut(word[start:i], ".")
 			start = i + 1
 			if text == "" {
 				continue
@@ -54,6 +53,7 @@ func ParseRefs(words []string) (refs []Ref, err error) {
 			if err != nil {
 				return nil, err
 			}
+			ref.Step = step
 			refs = append(refs, ref)
 		}
 	}
@@ -65,10 +65,10 @@ func (r Ref) JobID() string { return "j" + itoa(r.Job) }
 
 // TaskID returns the task behind the SLURM_JOB_ID of an element, or "" if r is none.
 func (r Ref) TaskID() string {
-	if r.Job <= elementBase {
+	if r.Job <= supervisor.ElementBase {
 		return ""
 	}
-	return "t" + itoa(r.Job-elementBase)
+	return "t" + itoa(r.Job-supervisor.ElementBase)
 }
 
 // IsWholeJob reports whether r names a job rather than elements.
@@ -92,8 +92,15 @@ func Select(refs []Ref) (s Selection) {
 }
 
 func (s Selection) has(job, index int64) bool {
-	return s == nil || slices.ContainsFunc(s[job], func(r Ref) bool {
-		_, listed := slices.BinarySearch(r.Indexes, index)
-		return listed || r.Indexes == nil
-	})
+	return s == nil || slices.ContainsFunc(s[job], func(r Ref) bool { return r.has(index) })
+}
+
+// onlyBatch reports whether a selected element is named only as ID.batch. Any other step stands for its job.
+func (s Selection) onlyBatch(job, index int64) bool {
+	return s != nil && !slices.ContainsFunc(s[job], func(r Ref) bool { return r.has(index) && r.Step != "batch" })
+}
+
+func (r Ref) has(index int64) bool {
+	_, listed := slices.BinarySearch(r.Indexes, index)
+	return listed || r.Indexes == nil
 }

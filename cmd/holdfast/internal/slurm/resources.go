@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,7 +14,7 @@ import (
 )
 
 const (
-	// minMemoryMiB leaves the shell programs around a script enough to start.
+	// minMemoryMiB leaves the programs around a script enough to start.
 	minMemoryMiB = 16
 	// Slurm does not limit processes and threads, so a job gets many more than a task's default.
 	basePIDs, pidsPerCPU = 4096, 128
@@ -115,11 +114,6 @@ func (b *builder) chooseDevices() {
 	if gpus := b.step.Devices["gpu"]; gpus > 0 {
 		b.env["SLURM_GPUS_ON_NODE"] = itoa(gpus)
 	}
-	var counts []string
-	for _, kind := range slices.Sorted(maps.Keys(b.step.Devices)) {
-		counts = append(counts, kind+"="+itoa(b.step.Devices[kind]))
-	}
-	b.set("devices", strings.Join(counts, " "))
 	b.narrow([]string{"gres", "gpus", "gpus-per-node", "gpus-per-task"}, "has these devices: "+b.step.Devices.String(), func(n client.PartitionNode) bool {
 		for kind, units := range b.step.Devices {
 			if n.Devices[kind] < units {
@@ -163,6 +157,7 @@ func (b *builder) chooseCPUs() {
 	b.narrow([]string{"cpus-per-task", "ntasks", "ntasks-per-node", "mincpus", "cpus-per-gpu"}, fmt.Sprintf("has %d CPUs", b.cpus),
 		func(n client.PartitionNode) bool { return n.CPUMillis >= b.cpus*1000 })
 	if b.Options.Has("exclusive") {
+		b.slurm.Exclusive = true
 		if mib, err := parseSize(b.Options.Value("mem")); err == nil {
 			b.requireMemory([]string{"mem"}, mib)
 		}
@@ -188,8 +183,7 @@ func (b *builder) chooseMemory() {
 		b.check(o, err)
 	} else {
 		o.Name = "mem-per-cpu"
-		bytes, _ := units.ParseSize(b.partition.MemoryPerCPU) // the server has checked it
-		mib = cmp.Or(bytes, b.least(func(n client.PartitionNode) int64 { return n.MemoryBytes * 1000 / n.CPUMillis })) / mebibyte
+		mib = defaultMiBPerCPU(b.partition, b.nodes)
 	}
 	switch {
 	case mib == 0 && len(b.nodes) == 0 && given:
@@ -219,12 +213,19 @@ func (b *builder) requireMemory(options []string, mib int64) {
 	b.narrow(options, "has "+sizeText(mib)+" of memory", func(n client.PartitionNode) bool { return n.MemoryBytes/mebibyte >= mib })
 }
 
+const noDiskBesideWork = "a job that uses /work cannot have a disk, so its /tmp is in memory and holds half of --mem"
+
 // chooseDisk needs the mounts. A disk also gives a task /work, which many sites use for shared files.
 func (b *builder) chooseDisk() {
 	sharesWork := slices.ContainsFunc(b.step.Mounts, func(m client.Mount) bool { return within(m.Target, "/work") })
-	b.set("shares_work", strconv.FormatBool(sharesWork))
+	b.settings.SharesWork = sharesWork
 	o, ok := b.Options.Last("tmp")
 	if !ok {
+		if !sharesWork {
+			b.step.DiskBytes, _ = units.ParseSize(b.partition.Tmp) // 0 if it has none
+		} else if b.partition.Tmp != "" {
+			b.cautions = append(b.cautions, noDiskBesideWork)
+		}
 		return
 	}
 	mib, err := parseSize(o.Value)
@@ -232,7 +233,7 @@ func (b *builder) chooseDisk() {
 	switch {
 	case mib == 0:
 	case sharesWork:
-		b.warnings = append(b.warnings, o.String()+": a job that uses /work cannot have a disk, so its /tmp is in memory and holds half of --mem")
+		b.warnings = append(b.warnings, o.String()+": "+noDiskBesideWork)
 	default:
 		b.step.DiskBytes = max(mib, minMemoryMiB) * mebibyte
 	}
@@ -241,7 +242,7 @@ func (b *builder) chooseDisk() {
 func (b *builder) chooseTime() {
 	limit, most := time.Duration(cmp.Or(b.partition.Time, b.partition.MaxTime)), time.Duration(b.partition.MaxTime)
 	if o, ok := b.Options.Last("time"); ok {
-		asked, err := parseTime(o.Value)
+		asked, err := units.ParseSlurmTime(o.Value)
 		b.check(o, err)
 		if most != 0 && (asked == 0 || asked > most) {
 			b.check(o, fmt.Errorf("partition %s allows at most %s", b.partition.Name, longTime(most)))
@@ -270,13 +271,29 @@ func (b *builder) chooseNodes() {
 	}
 }
 
+// requireFeatures reads a&b, a|b or (a|b)&c. On one node, [a|b] means the same as a|b.
 func (b *builder) requireFeatures(o Option) {
-	if strings.ContainsAny(o.Value, "|*[]()") {
-		b.check(o, errors.New("features can only be joined with &: name one, or use a partition"))
-	}
-	for _, feature := range strings.FieldsFunc(o.Value, func(r rune) bool { return r == '&' || r == ',' }) {
-		b.step.Constraints = append(b.step.Constraints, client.Constraint{Key: feature, Op: "exists"})
-		b.narrow([]string{o.Name}, "has the label "+feature, func(n client.PartitionNode) bool { return slices.Contains(n.Features, feature) })
+	terms := strings.FieldsFunc(o.Value, func(r rune) bool { return r == '&' || r == ',' })
+	for _, term := range terms {
+		ends := term[:1] + term[len(term)-1:]
+		enclosed := ends == "()" || ends == "[]"
+		if enclosed {
+			term = term[1 : len(term)-1]
+		}
+		features := strings.Split(term, "|")
+		switch {
+		case strings.ContainsAny(term, "*[]()") || slices.Contains(features, "") || len(features) > 1 && len(terms) > 1 && !enclosed:
+			b.check(o, errors.New("want features in a form such as a&b, a|b or (a|b)&c"))
+		case len(features) == 1:
+			b.step.Constraints = append(b.step.Constraints, client.Constraint{Key: term, Op: "exists"})
+		case !b.Cluster.Supervised:
+			b.check(o, errOldCluster)
+		default:
+			b.slurm.AnyLabel = append(b.slurm.AnyLabel, term)
+		}
+		b.narrow([]string{o.Name}, "has the label "+strings.Join(features, " or "), func(n client.PartitionNode) bool {
+			return slices.ContainsFunc(features, func(feature string) bool { return slices.Contains(n.Features, feature) })
+		})
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/sandbox/supervisor"
 )
 
 // The states that a job can have here.
@@ -21,12 +22,13 @@ const (
 	Timeout     = "TIMEOUT"
 	OutOfMemory = "OUT_OF_MEMORY"
 	NodeFail    = "NODE_FAIL"
+	Preempted   = "PREEMPTED"
 )
 
 // stateCodes also has the states that never occur, because clients filter by them.
 var stateCodes = [][2]string{
 	{Pending, "PD"}, {Running, "R"}, {Completing, "CG"}, {Completed, "CD"}, {Cancelled, "CA"}, {Failed, "F"}, {Timeout, "TO"},
-	{OutOfMemory, "OOM"}, {NodeFail, "NF"}, {"SUSPENDED", "S"}, {"PREEMPTED", "PR"}, {"BOOT_FAIL", "BF"}, {"DEADLINE", "DL"},
+	{OutOfMemory, "OOM"}, {NodeFail, "NF"}, {"SUSPENDED", "S"}, {Preempted, "PR"}, {"BOOT_FAIL", "BF"}, {"DEADLINE", "DL"},
 	{"CONFIGURING", "CF"}, {"RESIZING", "RS"}, {"RESV_DEL_HOLD", "RD"}, {"REQUEUED", "RQ"}, {"REQUEUE_FED", "RF"}, {"REQUEUE_HOLD", "RH"},
 	{"REVOKED", "RV"}, {"SIGNALING", "SI"}, {"SPECIAL_EXIT", "SE"}, {"STAGE_OUT", "SO"}, {"STOPPED", "ST"},
 }
@@ -54,9 +56,10 @@ type Row struct {
 	Task    *client.TaskRecord // all zero if it has never started
 	State   string
 
-	folded  bool // it stands for any number of elements
-	isBatch bool // it is the step that sacct shows below a job
-	now     time.Time
+	folded    bool // it stands for any number of elements
+	isBatch   bool // it is the step that sacct shows below a job
+	onlyBatch bool // sacct shows only that step
+	now       time.Time
 }
 
 // Rows returns the rows of some records, oldest job first. Unless expand is set, the
@@ -83,7 +86,7 @@ func appendJob(rows []Row, parts []client.JobRecord, selection Selection, expand
 	for _, part := range parts {
 		for i := range part.Started {
 			if task := &part.Started[i]; selection.has(id, task.Index) {
-				rows = append(rows, Row{Job: job, Indexes: []int64{task.Index}, Task: task, State: stateOf(task), now: now})
+				rows = append(rows, Row{Job: job, Indexes: []int64{task.Index}, Task: task, State: stateOf(task), now: now, onlyBatch: selection.onlyBatch(id, task.Index)})
 			}
 		}
 		for state, text := range map[string]string{Pending: part.Pending, Cancelled: part.Cancelled} {
@@ -125,6 +128,8 @@ func stateOf(t *client.TaskRecord) string {
 		return Completed
 	case t.State == "cancelled":
 		return Cancelled
+	case t.Reason == "preempted":
+		return Preempted
 	case t.Reason == "timeout":
 		return Timeout
 	case t.Reason == "out_of_memory":
@@ -167,7 +172,7 @@ func (r *Row) indexText() string {
 // rawID is the row's SLURM_JOB_ID.
 func (r *Row) rawID() string {
 	if r.IsArray() && r.Task.ID != "" {
-		return itoa(elementBase + Number(r.Task.ID))
+		return itoa(supervisor.ElementBase + Number(r.Task.ID))
 	}
 	return r.Job.ID[1:]
 }
@@ -182,6 +187,11 @@ func (r *Row) User() string { return r.variable("JOB_USER", r.Job.Owner) }
 
 // Name is the job's.
 func (r *Row) Name() string { return r.variable("JOB_NAME", r.Job.Name) }
+
+// CanRequeue is false with --no-requeue, and for an interactive job.
+func (r *Row) CanRequeue() bool { return len(r.Job.Spec.RetryExitCodes) > 0 }
+
+func (r *Row) restarts() int64 { return r.Task.Restarts + int64(max(0, r.Task.Attempt-1)) }
 
 func (r *Row) partition() string { return r.Job.Spec.Labels[Label] }
 
@@ -280,14 +290,34 @@ func (r *Row) reason() string {
 		return "DependencyNeverSatisfied"
 	case r.State != Pending:
 		return "None"
+	case step.WaitingFor.Is(client.WaitNever):
+		return "DependencyNeverSatisfied"
 	case r.Job.Held:
 		return "JobHeldUser"
 	case step.WaitingFor.Is(client.WaitNeeds):
 		return "Dependency"
+	case step.WaitingFor.Is(client.WaitBegin):
+		return "BeginTime"
 	case step.MaxParallel > 0 && step.Tasks.Running >= step.MaxParallel:
 		return "JobArrayTaskLimit"
+	case r.Job.QueuedFor.Is(client.WaitQuota):
+		return "AssociationResourceLimit"
 	}
 	return "Resources"
+}
+
+// WhyElementWaits is for a pending element of an array that has no reason of its own, because others run.
+func (r *Row) WhyElementWaits() string {
+	switch r.reason() {
+	case "JobHeldUser":
+		return "its job is held: see scontrol release"
+	case "JobArrayTaskLimit":
+		return fmt.Sprintf("its array runs at most %d elements at once", r.Job.Steps[0].MaxParallel)
+	}
+	if strings.Contains(r.variable("JOB_DEPENDENCY", ""), "aftercorr") {
+		return "it waits for the element of its index, or for capacity"
+	}
+	return "it waits for its turn, or for capacity: see holdfast queue"
 }
 
 // file returns the path of a log file, or of the input.
@@ -300,7 +330,7 @@ func (r *Row) file(variable string) string {
 	if r.IsArray() && !r.folded {
 		index = r.indexText()
 	}
-	return absolute(expandName(cmp.Or(pattern, "/dev/null"), map[byte]string{
+	return absolute(supervisor.ExpandName(cmp.Or(pattern, "/dev/null"), map[byte]string{
 		'A': r.Job.ID[1:], 'a': index, 'j': r.rawID(), 'J': r.rawID(), 'u': r.User(), 'x': r.Name(), 'n': "0", 't': "0", 's': "batch",
 	}), r.Job.Spec.WorkDir)
 }

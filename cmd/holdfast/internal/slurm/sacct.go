@@ -211,7 +211,9 @@ func WriteAccounting(out io.Writer, options Options, rows []Row) error {
 		}
 	}
 	for _, r := range rows {
-		writeRow(r)
+		if !r.onlyBatch || options.Has("allocations") {
+			writeRow(r)
+		}
 		r.isBatch = !options.Has("allocations") && !r.start().IsZero()
 		if r.isBatch {
 			writeRow(r)

@@ -55,7 +55,7 @@ func queueFields() []field[Row] {
 			return limitText(r.limit(), func(limit time.Duration) string { return shortTime(max(0, limit-r.elapsed())) }, "UNLIMITED")
 		}},
 		{'V', "submittime", "SUBMIT_TIME", func(r *Row) string { return timeText(r.Job.SubmittedAt, "N/A") }},
-		{'S', "starttime", "START_TIME", func(r *Row) string { return timeText(r.start(), "N/A") }},
+		{'S', "starttime", "START_TIME", func(r *Row) string { return timeText(r.expectedStart(), "N/A") }},
 		{'e', "endtime", "END_TIME", func(r *Row) string { return timeText(r.expectedEnd(), "N/A") }},
 		{'D', "numnodes", "NODES", constant[Row]("1")},
 		{'C', "numcpus", "CPUS", func(r *Row) string { return itoa(r.cpus()) }},
@@ -87,17 +87,26 @@ func queueFields() []field[Row] {
 		{0, "tres-alloc tres", "TRES_ALLOC", (*Row).tres},
 		{0, "cluster", "CLUSTER", constant[Row](ClusterName)},
 		{0, "exit_code", "EXIT_CODE", (*Row).exitText},
-		{0, "restartcnt", "RESTART_COUNT", func(r *Row) string { return itoa(max(0, r.Task.Attempt-1)) }},
+		{0, "restartcnt", "RESTART_COUNT", func(r *Row) string { return itoa(r.restarts()) }},
 		{0, "stdout", "STDOUT", func(r *Row) string { return r.file("JOB_STDOUT") }},
 		{0, "stderr", "STDERR", func(r *Row) string { return r.file("JOB_STDERR") }},
 	}
 }
 
 func (r *Row) dependency() string {
-	if r.Job.Steps[0].WaitingFor.Is(client.WaitNeeds) {
+	if r.Job.Steps[0].WaitingFor.Is(client.WaitNeeds, client.WaitNever) {
 		return r.variable("JOB_DEPENDENCY", "(null)")
 	}
 	return "(null)"
+}
+
+// expectedStart is that of --begin for a row that waits for it.
+func (r *Row) expectedStart() time.Time {
+	if why := r.Job.Steps[0].WaitingFor; r.State == Pending && why.Is(client.WaitBegin) {
+		at, _ := time.Parse(time.RFC3339, why.Subject) // zero is shown as unknown
+		return at
+	}
+	return r.start()
 }
 
 // WriteQueue prints rows as squeue does.
@@ -190,10 +199,10 @@ func (r *Row) Describe(why string) []string {
 		fmt.Sprintf("UserId=%s(%s)", r.User(), r.variable("JOB_UID", "")),
 		fmt.Sprintf("Priority=%d Account=%s QOS=%s", r.Job.Steps[0].Priority, r.variable("JOB_ACCOUNT", "(null)"), r.variable("JOB_QOS", "normal")),
 		fmt.Sprintf("JobState=%s Reason=%s Dependency=%s", r.State, r.reason(), r.dependency()),
-		fmt.Sprintf("Requeue=%d Restarts=%d ExitCode=%s", min(1, len(r.Job.Spec.RetryExitCodes)), max(0, r.Task.Attempt-1), r.exitText()),
+		fmt.Sprintf("Requeue=%d Restarts=%d ExitCode=%s", min(1, len(r.Job.Spec.RetryExitCodes)), r.restarts(), r.exitText()),
 		fmt.Sprintf("RunTime=%s TimeLimit=%s", longTime(r.elapsed()), limitText(r.limit(), longTime, "UNLIMITED")),
 		"SubmitTime=" + timeText(r.Job.SubmittedAt, "Unknown"),
-		fmt.Sprintf("StartTime=%s EndTime=%s", timeText(r.start(), "Unknown"), timeText(r.expectedEnd(), "Unknown")),
+		fmt.Sprintf("StartTime=%s EndTime=%s", timeText(r.expectedStart(), "Unknown"), timeText(r.expectedEnd(), "Unknown")),
 		"Partition=" + r.partition(),
 		"NodeList=" + r.node(),
 		fmt.Sprintf("NumNodes=1 NumCPUs=%d NumTasks=%s CPUs/Task=%s", r.cpus(), r.variable("NTASKS", "1"), r.variable("CPUS_PER_TASK", "1")),

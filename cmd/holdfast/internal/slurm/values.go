@@ -22,34 +22,15 @@ const (
 )
 
 var (
-	timePattern   = lazyregexp.New(`^(?:(\d{1,7})-)?(\d{1,7})(?::(\d{1,7}))?(?::(\d{1,7}))?$`)
 	sizePattern   = lazyregexp.New(`^(?i)(\d{1,9})(?:([KMGT])B?)?$`)
 	rangePattern  = lazyregexp.New(`^(\d{1,10})(?:-(\d{1,10})(?::(\d{1,10}))?)?$`)
 	signalPattern = lazyregexp.New(`^(?i)(?:([RB]{1,2}):)?(\w+)(?:@(\d{1,5}))?$`)
-	symbolPattern = lazyregexp.New(`%\d*[%AaJjNnstux]`)
 )
 
 // number reads digits that a pattern has bounded. It is 0 for an empty group.
 func number(digits string) int64 {
 	n, _ := strconv.ParseInt(digits, 10, 64)
 	return n
-}
-
-// parseTime rounds up to minutes, as Slurm does. Zero is no limit.
-func parseTime(text string) (time.Duration, error) {
-	if slices.Contains([]string{"-1", "INFINITE", "UNLIMITED"}, strings.ToUpper(text)) {
-		return 0, nil
-	}
-	m := timePattern().FindStringSubmatch(text)
-	if m == nil {
-		return 0, errors.New("want MINUTES, MM:SS, HH:MM:SS or DAYS-HH[:MM[:SS]]")
-	}
-	hours, minutes, seconds := number(m[2]), number(m[3]), number(m[4])
-	if m[1] == "" && m[4] == "" {
-		hours, minutes, seconds = 0, hours, minutes
-	}
-	minutes += (number(m[1])*24+hours)*60 + (seconds+59)/60
-	return time.Duration(min(minutes, int64(maxTime/time.Minute))) * time.Minute, nil
 }
 
 // parseSize returns MiB, which is also the unit of a bare number.

@@ -156,6 +156,7 @@ func scontrol() command {
 	return command{
 		use: "scontrol [OPTION...] COMMAND", short: "Show, hold, release or requeue batch jobs",
 		long: `  show job [ID]          SystemComment says what it waits for; -o prints one line for each
+  show node [NAME]       also show partition [NAME], show config and ping
   show hostnames LIST    expand a list such as gpu[01-04]
   hold ID...             start no more of a job or a whole array
   release ID...
@@ -185,6 +186,10 @@ func (in *invocation) scontrol(ctx context.Context) error {
 			fmt.Fprintln(in.Out, host)
 		}
 		return err
+	case verb == "ping":
+		return in.showCluster(ctx, verb, nil)
+	case verb == "show" && slices.Contains([]string{"conf", "node", "part"}, topic[:min(4, len(topic))]):
+		return in.showCluster(ctx, topic[:4], ids)
 	case verb == "show" && strings.HasPrefix(topic, "job"):
 		act = in.showJob
 	case verb == "hold" || verb == "uhold" || verb == "release":
@@ -194,7 +199,7 @@ func (in *invocation) scontrol(ctx context.Context) error {
 	case verb == "requeue":
 		act = in.requeue
 	default:
-		return errors.New("want show job, show hostnames, hold, release or requeue; see also sinfo, and 'holdfast job update'")
+		return errors.New("want ping, hold, release, requeue, or show with job, node, partition, config or hostnames; see also 'holdfast job update'")
 	}
 	refs, err := in.refs(ids)
 	if err != nil {
@@ -230,20 +235,24 @@ func (in *invocation) showJob(ctx context.Context, _ slurm.Ref, rows []slurm.Row
 	return err
 }
 
-// describe adds why to the rows that it can be about.
-func (in *invocation) describe(rows []slurm.Row, why string) {
-	separator, end := "\n   ", "\n\n"
-	if in.given.Has("oneliner") {
-		separator, end = " ", "\n"
-	}
+// describe takes the job's reason, for the rows that have none of their own.
+func (in *invocation) describe(rows []slurm.Row, ofJob string) {
 	for _, row := range rows {
-		lines := row.Describe(why)
-		if row.IsArray() && row.Task.ID != "" && !row.FailedToStart() {
-			lines = row.Describe("")
+		why := ofJob
+		switch {
+		case row.State == slurm.Pending && why == "" && row.Job.QueuedFor != nil:
+			why = row.Job.QueuedFor.Text
+		case row.State == slurm.Pending:
+			why = cmp.Or(why, row.Job.Steps[0].Reason, row.WhyElementWaits())
+		case why == "" || row.IsArray() && row.Task.ID != "":
+			why = row.Task.Message
 		}
-		fmt.Fprint(in.Out, strings.Join(lines, separator), end)
+		in.printEntry(row.Describe(slurmAdvice.Replace(why)))
 	}
 }
+
+// slurmAdvice names sbatch's options in a task's message.
+var slurmAdvice = strings.NewReplacer("--memory (resources.memory_bytes)", "--mem", "--disk (disk_bytes)", "--tmp", "--timeout (timeouts.run)", "--time", "--pids (resources.pids)", "--cpus-per-task")
 
 func (in *invocation) hold(ctx context.Context, ref slurm.Ref, rows []slurm.Row, held bool) error {
 	job := rows[0].Job
@@ -257,40 +266,75 @@ func (in *invocation) hold(ctx context.Context, ref slurm.Ref, rows []slurm.Row,
 	return err
 }
 
-// requeue has a running task end its own attempt, so that the next one cannot overlap with it.
+// requeue looks at the job again if one of its tasks ends meanwhile.
 func (in *invocation) requeue(ctx context.Context, ref slurm.Ref, rows []slurm.Row) error {
-	job := rows[0].Job
-	if len(job.Spec.RetryExitCodes) == 0 {
+	const tries = 5
+	if !rows[0].CanRequeue() {
 		return fmt.Errorf("job %d has --no-requeue, or is interactive", rows[0].Number())
 	}
-	var ended []slurm.Row
-	acted := false
-	for _, row := range rows {
-		switch row.State {
-		case slurm.Pending:
-			continue
-		case slurm.Completing:
-			return fmt.Errorf("job %s is still stopping: try again when squeue no longer lists it", row.ID())
-		case slurm.Running:
-			result, err := in.api.Exec(ctx, row.Task.ID, client.ExecRequest{Command: slurm.RequeueCommand, Timeout: controlTimeout}, nil)
-			if err != nil {
-				return fmt.Errorf("job %s: %w", row.ID(), err)
+	for try := 1; ; try++ {
+		var running, ended []slurm.Row
+		for _, row := range rows {
+			switch row.State {
+			case slurm.Pending:
+			case slurm.Completing:
+				return fmt.Errorf("job %s is still stopping: try again when squeue no longer lists it", row.ID())
+			case slurm.Running:
+				running = append(running, row)
+			default:
+				ended = append(ended, row)
 			}
-			if result.Reason == "timeout" || result.Stderr != "" {
-				return fmt.Errorf("job %s was not requeued: %s", row.ID(), cmp.Or(result.Stderr, result.Reason))
-			}
-		default:
-			ended = append(ended, row)
 		}
-		acted = true
+		if len(running)+len(ended) == 0 {
+			return fmt.Errorf("job %s is pending execution", rows[0].ID())
+		}
+		err := in.requeueRunning(ctx, running)
+		if err == nil {
+			return in.requeueEnded(ctx, ref, ended)
+		}
+		if !client.IsConflict(err) || try == tries || rows[0].Job.Spec.Slurm == nil {
+			return err
+		}
+		if rows, err = in.rowsOf(ctx, ref); err != nil {
+			return err
+		}
 	}
-	if !acted {
-		return fmt.Errorf("job %s is pending execution", rows[0].ID())
+}
+
+func (in *invocation) requeueRunning(ctx context.Context, rows []slurm.Row) error {
+	if len(rows) == 0 {
+		return nil
 	}
+	job := rows[0].Job
+	if job.Spec.Slurm != nil || !job.Mine {
+		var which client.JobRequeue
+		for _, row := range rows {
+			which.Tasks = append(which.Tasks, row.Task.ID)
+		}
+		_, err := in.api.RequeueJobTasks(ctx, job.ID, which)
+		if !job.Mine || !client.HasCode(err, client.CodeForbidden) {
+			return err
+		}
+	}
+	// The cluster may be below feature level 12, or the caller's custom role or scopes may be from then.
+	for _, row := range rows {
+		result, err := in.api.Exec(ctx, row.Task.ID, client.ExecRequest{Command: slurm.RequeueCommand, Timeout: controlTimeout}, nil)
+		if err != nil {
+			return fmt.Errorf("job %s: %w", row.ID(), err)
+		}
+		if result.Reason == "timeout" || result.Stderr != "" {
+			return fmt.Errorf("job %s was not requeued: %s", row.ID(), cmp.Or(result.Stderr, result.Reason))
+		}
+	}
+	return nil
+}
+
+func (in *invocation) requeueEnded(ctx context.Context, ref slurm.Ref, ended []slurm.Row) error {
 	if len(ended) == 0 {
 		return nil
 	}
-	if !rows[0].IsArray() || ref.IsWholeJob() && job.Terminal() {
+	job := ended[0].Job
+	if !ended[0].IsArray() || ref.IsWholeJob() && job.Terminal() {
 		return in.rerun(ctx, job.ID, client.JobRerun{All: true})
 	}
 	for _, list := range indexLists(ended) {

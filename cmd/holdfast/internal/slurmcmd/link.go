@@ -62,6 +62,9 @@ func link(program, dir string) (links []string, err error) {
 		if runtime.GOOS == "windows" {
 			path += ".exe"
 		}
+		if _, err := os.Lstat(path); err == nil && !sameFile(path, program) && (c.name() == "sacctmgr" || c.name() == "sshare") {
+			continue // a site may have its own stand-in
+		}
 		links = append(links, path)
 		if _, err := os.Lstat(path); err != nil {
 			missing = append(missing, path)

@@ -40,7 +40,7 @@ func (in *invocation) resolve(ctx context.Context, ref slurm.Ref) (slurm.Ref, er
 	case err != nil || task.ArrayIndex == nil:
 		return ref, err
 	}
-	return slurm.Ref{Job: slurm.Number(task.Job), Indexes: []int64{*task.ArrayIndex}}, nil
+	return slurm.Ref{Job: slurm.Number(task.Job), Indexes: []int64{*task.ArrayIndex}, Step: ref.Step}, nil
 }
 
 // rows returns the rows of some jobs or, without refs, of all that pass the filter.

@@ -18,6 +18,7 @@ import (
 	"holdfast/cmd/holdfast/internal/clispec"
 	"holdfast/cmd/holdfast/internal/slurm"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/sandbox/supervisor"
 )
 
 const (
@@ -31,7 +32,8 @@ const resourceHelp = `  -p, --partition NAME      also -C for a node's label, -w
   -c, --cpus-per-task N     also --exclusive
       --mem SIZE            in MiB, or with G or T; also --mem-per-cpu and --tmp
       --gres gpu[:MODEL]:N  or --gpus
-  -d, --dependency LIST     afterok, afterany, aftercorr or singleton
+  -d, --dependency LIST     after, afterok, afternotok, afterany, aftercorr or singleton
+  -b, --begin TIME          as in 16:00, now+1hour or 2026-03-01T08:00
   -J, --job-name NAME
   -o, --output PATTERN      with %j, %x, %A and %a; also -e, -i and --open-mode
   -D, --chdir DIR
@@ -111,6 +113,9 @@ func (in *invocation) warnAll(s *slurm.Submission, warnings []string) {
 			in.notice("%s", notice)
 		}
 	}
+	for _, caution := range s.Cautions {
+		in.notice("%s", caution)
+	}
 	for _, warning := range warnings {
 		in.warn("%s", warning)
 	}
@@ -168,13 +173,14 @@ func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *clie
 	}
 	s.Host, _ = os.Hostname() // only for SLURM_SUBMIT_HOST
 	s.Home, _ = in.Env("HOME")
-	s.UID = os.Getuid()
+	s.UID, s.GID, s.Limits = os.Getuid(), os.Getegid(), supervisor.InheritedLimits()
 	s.Umask, s.Environ, s.Resolve = umask(), os.Environ(), resolveDir
 	var loginErr error
 	s.LoginEnviron = func() (environ []string) {
 		environ, loginErr = in.loginEnviron(ctx)
 		return environ
 	}
+	s.Element = func(ref slurm.Ref) (slurm.Ref, error) { return in.resolve(ctx, ref) }
 	s.Task = func(ref slurm.Ref) (string, error) { return in.taskOf(ctx, ref) }
 	s.Namesakes = func(name string) ([]string, error) { return in.namesakes(ctx, name) }
 	if err := in.connect(); err != nil {

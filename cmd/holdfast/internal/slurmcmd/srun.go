@@ -50,7 +50,7 @@ func (in *invocation) srun(ctx context.Context) error {
 		return err
 	}
 	in.warnAll(s, append(warnings, serverWarnings(job)...))
-	result, err := in.runStep(ctx, job.ID)
+	result, err := in.runStep(ctx, job.ID, spec)
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	if err != nil {
@@ -58,8 +58,11 @@ func (in *invocation) srun(ctx context.Context) error {
 		return err
 	}
 	// The job's own end says whether a limit or a cancellation stopped the command.
-	if _, err := in.api.WaitJob(cleanup, job.ID, nil); err == nil {
+	if ended, err := in.api.WaitJob(cleanup, job.ID, nil); err == nil && (ended.State != "succeeded" || len(ended.Warnings) > 0) {
 		rows, _ := in.rowsOf(cleanup, slurm.Ref{Job: slurm.Number(job.ID)})
+		if len(rows) > 0 && rows[0].Task.LimitReached {
+			result.Message = cmp.Or(result.Message, slurmAdvice.Replace(rows[0].Task.Message))
+		}
 		if len(rows) > 0 && rows[0].State != slurm.Completed && rows[0].State != slurm.Failed {
 			fmt.Fprintf(in.Err, "srun: error: job %s has ended as %s\n", rows[0].ID(), rows[0].State)
 			return cli.Silently(max(result.ExitCode, 1))
@@ -71,12 +74,13 @@ func (in *invocation) srun(ctx context.Context) error {
 	return cli.Silently(result.ExitCode)
 }
 
-func (in *invocation) runStep(ctx context.Context, job string) (*client.ExecResult, error) {
+func (in *invocation) runStep(ctx context.Context, job string, spec *client.JobSpec) (*client.ExecResult, error) {
 	task, err := in.awaitStart(ctx, job)
 	if err != nil {
 		return nil, err
 	}
-	req, terminal := client.ExecRequest{Command: slurm.StepCommand}, in.given.Has("pty")
+	run, finish := slurm.StepCommands(spec)
+	req, terminal := client.ExecRequest{Command: run}, in.given.Has("pty")
 	if terminal {
 		req.Terminal = new(execcmd.TerminalSize())
 	}
@@ -85,7 +89,7 @@ func (in *invocation) runStep(ctx context.Context, job string) (*client.ExecResu
 	restore()
 	if err == nil {
 		// This ends the task, which may cut off the response. Without it, the job ends a minute later.
-		_, _ = in.api.Exec(ctx, task, client.ExecRequest{Command: slurm.FinishCommand, Timeout: client.Duration(time.Second)}, nil)
+		_, _ = in.api.Exec(ctx, task, client.ExecRequest{Command: finish, Timeout: client.Duration(time.Second)}, nil)
 	}
 	return result, err
 }

@@ -1,0 +1,184 @@
+package slurm
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"holdfast/client"
+)
+
+// maxShownDependency bounds SLURM_JOB_DEPENDENCY, since a list of thousands of jobs would not fit in a spec.
+const maxShownDependency = 4 << 10
+
+// conditions gives the client.JobCondition of each kind of dependency.
+var conditions = map[string]string{"after": "started", "afterok": "succeeded", "aftercorr": "succeeded", "afternotok": "failed", "afterany": "finished"}
+
+// dependency is one job of --dependency.
+type dependency struct {
+	kind  string
+	ref   Ref
+	delay time.Duration
+}
+
+func parseDependencies(list string) (dependencies []dependency, singleton bool, err error) {
+	if strings.Contains(list, "?") {
+		return nil, false, errors.New("alternatives with ? are not supported")
+	}
+	previous := "afterany" // the kind of a bare ID, as in afterok:1,2
+	for _, entry := range strings.FieldsFunc(list, func(r rune) bool { return r == ',' }) {
+		kind, ids, hasIDs := strings.Cut(entry, ":")
+		if _, err := ParseRef(entry); err == nil || kind == "" {
+			kind, ids, hasIDs = previous, strings.TrimPrefix(entry, ":"), true
+		}
+		if kind == "singleton" {
+			singleton = true
+			continue
+		}
+		if !hasIDs || conditions[kind] == "" {
+			return nil, false, errors.New("want singleton, or after, afterok, afternotok, afterany or aftercorr with the IDs of jobs")
+		}
+		previous = kind
+		for text := range strings.SplitSeq(ids, ":") {
+			id, delay, delayed := strings.Cut(text, "+")
+			minutes, err := strconv.ParseUint(delay, 10, 22)
+			if delayed && (err != nil || kind != "after") {
+				return nil, false, errors.New("a delay is written as after:ID+MINUTES")
+			}
+			ref, err := ParseRef(id)
+			if err != nil {
+				return nil, false, err
+			}
+			dependencies = append(dependencies, dependency{kind, ref, time.Duration(minutes) * time.Minute})
+		}
+	}
+	return dependencies, singleton, nil
+}
+
+func (b *builder) shownDependency() string {
+	list := b.Options.Value("dependency")
+	if len(list) > maxShownDependency {
+		return list[:maxShownDependency] + "..."
+	}
+	return list
+}
+
+// chooseStart reads what the job waits for.
+func (b *builder) chooseStart(name string) {
+	o, _ := b.Options.Last("dependency")
+	dependencies, singleton, err := parseDependencies(o.Value)
+	o.Value = b.shownDependency()
+	b.check(o, err)
+	rules := &client.StartRules{Singleton: singleton, NotBefore: b.begin(), KeepWaiting: b.keepsWaiting(), OrderOnly: b.partition.SlurmRules}
+	if !b.Cluster.Supervised {
+		b.check(o, b.resolveNeeds(name, dependencies, singleton))
+		return
+	}
+	b.step.Start = rules
+	for _, d := range dependencies {
+		b.check(o, b.addCondition(d))
+	}
+}
+
+func (b *builder) addCondition(d dependency) (err error) {
+	const maxConditions = 10_000
+	if d.ref, err = b.Element(d.ref); err != nil {
+		return err
+	}
+	rules := b.step.Start
+	condition := client.JobCondition{Job: d.ref.JobID(), Has: conditions[d.kind], Delay: client.Duration(d.delay)}
+	switch {
+	case len(rules.After)+max(1, len(d.ref.Indexes)) > maxConditions:
+		return fmt.Errorf("a job can depend on %d others: use an array", maxConditions)
+	case d.ref.Indexes != nil:
+		for _, index := range d.ref.Indexes {
+			condition.Index = &index
+			rules.After = append(rules.After, condition)
+		}
+	case d.kind == "aftercorr" && b.step.Array != "":
+		b.step.AfterEach = append(b.step.AfterEach, condition.Job)
+	default:
+		rules.After = append(rules.After, condition)
+	}
+	return nil
+}
+
+func (b *builder) keepsWaiting() bool {
+	o, given := b.Options.Last("kill-on-invalid-dep")
+	switch {
+	case strings.EqualFold(o.Value, "yes"):
+		return false
+	case strings.EqualFold(o.Value, "no") && b.Cluster.Supervised:
+		return true
+	case given:
+		b.cautions = append(b.cautions, o.String()+" has no effect: it takes yes or, from feature level 12, no")
+	}
+	return b.partition.SlurmRules
+}
+
+func (b *builder) begin() *time.Time {
+	o, given := b.Options.Last("begin")
+	if !given || strings.EqualFold(o.Value, "now") {
+		return nil
+	}
+	if !b.Cluster.Supervised {
+		b.check(o, errOldCluster)
+	}
+	at, err := parseBegin(o.Value, time.Now())
+	b.check(o, err)
+	return &at
+}
+
+// parseBegin is ParseMoment, except that a time of day is the next one.
+func parseBegin(text string, now time.Time) (time.Time, error) {
+	if clock, named := map[string]string{"midnight": "00:00", "elevenses": "11:00", "noon": "12:00", "fika": "15:00", "teatime": "16:00"}[strings.ToLower(text)]; named {
+		text = clock
+	}
+	for _, layout := range []string{"15:04:05", "15:04", "3:04:05PM", "3:04PM"} {
+		clock, err := time.Parse(layout, strings.ToUpper(strings.ReplaceAll(text, " ", "")))
+		if err != nil {
+			continue
+		}
+		at := time.Date(now.Year(), now.Month(), now.Day(), clock.Hour(), clock.Minute(), clock.Second(), 0, now.Location())
+		if at.Before(now) {
+			at = at.AddDate(0, 0, 1)
+		}
+		return at, nil
+	}
+	return ParseMoment(text, now)
+}
+
+// resolveNeeds turns dependencies into the needs that a cluster below feature level 12 knows.
+func (b *builder) resolveNeeds(name string, dependencies []dependency, singleton bool) (err error) {
+	if singleton {
+		namesakes, err := b.Namesakes(name)
+		if err != nil {
+			return err
+		}
+		b.step.AfterAny = namesakes[:min(len(namesakes), maxNeeds)]
+	}
+	for _, d := range dependencies {
+		id := d.ref.JobID()
+		if !d.ref.IsWholeJob() {
+			if id, err = b.Task(d.ref); err != nil {
+				return err
+			}
+		}
+		switch {
+		case d.kind == "after" || d.kind == "afternotok":
+			return fmt.Errorf("%s %w", d.kind, errOldCluster)
+		case d.kind == "afterany":
+			b.step.AfterAny = append(b.step.AfterAny, id)
+		case d.kind == "aftercorr" && b.step.Array != "":
+			b.step.AfterEach = append(b.step.AfterEach, id)
+		default:
+			b.step.Needs = append(b.step.Needs, id)
+		}
+	}
+	// A job that must succeed has also finished, and a step takes the weaker of two needs.
+	b.step.AfterAny = slices.DeleteFunc(b.step.AfterAny, func(id string) bool { return slices.Contains(b.step.Needs, id) })
+	return nil
+}

@@ -1,0 +1,56 @@
+package slurm
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/client"
+)
+
+func TestOlderClusterGetsWhatItKnows(t *testing.T) {
+	for directives, want := range map[string]string{
+		"": `"retry_exit_codes":[213]`, "-d afterok:1,2,afterany:2:4_1": `"needs":["j1","j2"],"after_any":["t7"]`, "-d singleton": `"after_any":["j5","j4"]`,
+		"-d after:1": "level 12", "-b 16:00": "level 12", "-C a|intel": "level 12", "-p gpu --no-requeue": "level 12",
+	} {
+		s, _ := submission("#SBATCH --exclusive --kill-on-invalid-dep=no " + directives)
+		s.Cluster.Supervised = false
+		job, _, err := s.Job()
+		text, _ := json.Marshal(job)
+		if got := fmt.Sprint(string(text), err); !strings.Contains(got, want) || strings.Contains(got, `"slurm":`) || strings.Contains(got, `"start":`) {
+			t.Errorf("%s: got %.2000s", directives, got)
+		}
+	}
+}
+
+func TestBeginIsTheNextSuchTime(t *testing.T) {
+	now := time.Date(2026, 3, 1, 14, 0, 0, 0, time.UTC)
+	for text, hours := range map[string]time.Duration{"16:00": 2, "4:00pm": 2, "noon": 22, "midnight": 10, "tomorrow": 10, "now+3600": 1, "2026-03-01T08:00": -6} {
+		if at, err := parseBegin(text, now); err != nil || at.Sub(now) != hours*time.Hour {
+			t.Errorf("%s: got %v, %v", text, at, err)
+		}
+	}
+}
+
+func TestCautions(t *testing.T) {
+	inAnHour := time.Now().Add(time.Hour)
+	for _, c := range []struct {
+		dir, want   string
+		expiry      *client.CredentialExpiry
+		interactive bool
+	}{
+		{dir: "/proj/a/b", want: "not the rest of /proj"}, {dir: "/proj"}, {dir: "/home/ada/x"},
+		{dir: "/lab/run", expiry: &client.CredentialExpiry{At: inAnHour}},
+		{dir: "/lab/run", expiry: &client.CredentialExpiry{At: inAnHour}, interactive: true, want: "expires"},
+		{dir: "/lab/run", expiry: &client.CredentialExpiry{At: inAnHour, Soon: true}, want: "expires"},
+	} {
+		s, _ := submission("#SBATCH -t 90")
+		s.Dir, s.Interactive, s.Cluster.Expiry, s.Cluster.Offered = c.dir, c.interactive, c.expiry, []string{"/home", "/lab", "/proj"}
+		_, _, err := s.Job()
+		if got := strings.Join(s.Cautions, "\n"); err != nil || !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%+v: got %q, %v", c, got, err)
+		}
+	}
+}

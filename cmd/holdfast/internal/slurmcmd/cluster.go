@@ -1,0 +1,99 @@
+package slurmcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/slurm"
+)
+
+const (
+	accountOptions = "noheader|n parsable|p parsable2|P quiet|Q verbose|v version|V "
+	noAccounts     = "holdfast has no Slurm accounts, and a job may name any. Tools such as Snakemake take an\nempty list to mean that. For shares and limits, see 'holdfast queue' and 'holdfast usage'."
+)
+
+func sacctmgr() command {
+	return command{
+		use: "sacctmgr [OPTION...] list ENTITY [CONDITION...]", short: "Print an empty list of Slurm's accounts", long: noAccounts,
+		example: "  holdfast slurm sacctmgr -n -s list user ada format=account",
+		options: accountOptions + "associations|s immediate|i readonly|r", mixed: true, run: (*invocation).sacctmgr,
+	}
+}
+
+func (in *invocation) sacctmgr(ctx context.Context) error {
+	if len(in.words) < 2 || !slices.Contains([]string{"list", "show"}, strings.ToLower(in.words[0])) {
+		return errors.New("want list or show, with an entity such as user: 'holdfast user' and 'holdfast namespace' change users and limits")
+	}
+	if strings.HasPrefix(strings.ToLower(in.words[1]), "cluster") {
+		in.header("Cluster")
+		fmt.Fprintln(in.Out, slurm.ClusterName)
+		return nil
+	}
+	return in.listAccounts(ctx)
+}
+
+func sshare() command {
+	return command{
+		use: "sshare [OPTION...]", short: "Print an empty list of Slurm's shares", long: noAccounts,
+		example: "  holdfast slurm sshare -U --format Account --noheader",
+		options: accountOptions + "Users|U users|u= accounts|A= all|a long|l format|o= clusters|M=", mixed: true, run: (*invocation).listAccounts,
+	}
+}
+
+func (in *invocation) listAccounts(context.Context) error {
+	in.header("Account")
+	return nil
+}
+
+func (in *invocation) header(name string) {
+	if !in.given.Has("noheader") {
+		fmt.Fprintln(in.Out, name)
+	}
+}
+
+// showCluster serves scontrol ping, and show for config, node and partition.
+func (in *invocation) showCluster(ctx context.Context, topic string, words []string) error {
+	names, err := slurm.Hostnames(strings.Join(words, ","))
+	if err != nil {
+		return err
+	}
+	in.attempts = readAttempts
+	if err := in.connect(); err != nil {
+		return err
+	}
+	cluster, err := in.api.Partitions(ctx)
+	var entries [][]string
+	switch {
+	case topic == "ping" && err == nil:
+		fmt.Fprintf(in.Out, "Slurmctld(primary) at %s is UP\n", slurm.ClusterName)
+	case topic == "ping":
+		fmt.Fprintf(in.Out, "Slurmctld(primary) at %s is DOWN\n", slurm.ClusterName)
+	case err != nil:
+	case topic == "conf":
+		fmt.Fprintln(in.Out, strings.Join(slurm.DescribeConfig(cluster, followedVersion, recent), "\n"))
+	case topic == "node":
+		entries, err = slurm.DescribeNodes(cluster, names)
+	default:
+		entries, err = slurm.DescribePartitions(cluster, names)
+	}
+	for _, lines := range entries {
+		for i := range lines {
+			lines[i] = cli.Clean(lines[i])
+		}
+		in.printEntry(lines)
+	}
+	return err
+}
+
+// printEntry prints one of scontrol show.
+func (in *invocation) printEntry(lines []string) {
+	if in.given.Has("oneliner") {
+		fmt.Fprintln(in.Out, strings.Join(lines, " "))
+	} else {
+		fmt.Fprint(in.Out, strings.Join(lines, "\n   "), "\n\n")
+	}
+}
