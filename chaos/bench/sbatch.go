@@ -45,7 +45,7 @@ func (b *bench) measureSbatch(ctx context.Context) error {
 
 // compareSbatch runs the same shell commands as a user of Slurm and of holdfast, in turns.
 func (b *bench) compareSbatch(ctx context.Context, slots int) (err error) {
-	jobs, elements, listings := 500, 10_000, 15
+	jobs, elements, listings := 200, 10_000, 15
 	if b.quick {
 		jobs, listings = 20, 3
 	}
@@ -71,8 +71,15 @@ func (b *bench) compareSbatch(ctx context.Context, slots int) (err error) {
 	loop := fmt.Sprintf(`: >out; for i in $(seq %d); do sbatch --quiet --output=out --open-mode=append --wrap='/bin/echo x'; done
 		until [ "$(wc -l <out)" = %[1]d ] && [ -z "$(squeue --noheader)" ]; do sleep 0.05; done`, jobs)
 	what := fmt.Sprintf("a loop of %d sbatch calls until its jobs have ended, with %d slots", jobs, slots)
-	if err := b.takeTurns(ctx, users, fmt.Sprint("sbatch-loop/", slots), what, loop, b.repeat, 1); err != nil || slots != sbatchSlots[0] {
+	if err := b.takeTurns(ctx, users, fmt.Sprint("sbatch-loop/", slots), what, loop, b.repeat, 1); err != nil {
 		return err
+	}
+	if slots != sbatchSlots[0] {
+		array := fmt.Sprintf(`: >out; sbatch --quiet --array=1-%d --output=out --open-mode=append --wrap='/bin/echo x'
+			until [ "$(wc -l <out)" = %[1]d ] && [ -z "$(squeue --noheader)" ]; do sleep 0.05; done`, jobs)
+		return errors.Join(
+			b.takeTurns(ctx, users, "sbatch-array", fmt.Sprintf("an array of %d elements, with %d slots", jobs, slots), array, b.repeat, 0.66),
+			b.takeTurns(ctx, users, "srun", "a lone srun", "srun --quiet /bin/true </dev/null", listings, 1.5))
 	}
 
 	// The first element takes the whole node, and the others wait for it.

@@ -82,7 +82,7 @@ func (u *slurmUser) outcome(ctx context.Context, dir, script string) map[string]
 }
 
 // userOfSlurm starts Debian's Slurm in a network namespace of its own.
-func userOfSlurm(t *testing.T, ctx context.Context) *slurmUser {
+func userOfSlurm(t *testing.T, ctx context.Context, cpus int) *slurmUser {
 	w, dir := &wires{t: t}, scratch(t)
 	network := w.namespace()
 	w.in(network, "ip", "link", "set", "lo", "up")
@@ -90,7 +90,7 @@ func userOfSlurm(t *testing.T, ctx context.Context) *slurmUser {
 		t.Fatal(err)
 	}
 	enter := []string{"nsenter", "--net=/proc/" + network + "/ns/net"}
-	daemons, err := proc.Start(exec.Command(enter[0], enter[1], "testdata/slurm/oracle.sh", dir))
+	daemons, err := proc.Start(exec.Command(enter[0], enter[1], "testdata/slurm/oracle.sh", dir, strconv.Itoa(cpus)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,9 +116,9 @@ func userOfHoldfast(t *testing.T, ctx context.Context, nodes, cpus int, others .
 	id := strconv.Itoa(slurmUID)
 	c := start(t, ctx, cluster.Options{Nodes: nodes, Env: []string{
 		calm, "HOLDFAST_CPU_MILLIS=" + strconv.Itoa(cpus*1000), "HOLDFAST_MEMORY_BYTES=8589934592",
-		"HOLDFAST_SANDBOX_ACCOUNT_UIDS=" + id, "HOLDFAST_SANDBOX_ACCOUNT_GIDS=" + id, "HOLDFAST_SANDBOX_ACCOUNT_HOMES=" + u.home + ":rw",
+		"HOLDFAST_SANDBOX_ACCOUNT_UIDS=" + id, "HOLDFAST_SANDBOX_ACCOUNT_GIDS=65533-" + id, "HOLDFAST_SANDBOX_ACCOUNT_HOMES=" + u.home + ":rw",
 	}})
-	token, err := c.AddSubmitter(ctx, "ada", client.HostAccount{Name: "nobody", UID: slurmUID, GID: slurmUID, Home: u.home})
+	token, err := c.AddSubmitter(ctx, "ada", client.HostAccount{Name: "nobody", UID: slurmUID, GID: slurmUID, Groups: []client.HostGroup{{ID: 65533}}, Home: u.home})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +163,7 @@ func slurmFile(t *testing.T, name string) string {
 func TestInteropSlurmGivesTheSame(t *testing.T) {
 	needRoot(t)
 	ctx := bounded(t)
-	original := userOfSlurm(t, ctx)
+	original := userOfSlurm(t, ctx, 32)
 	ours, _ := userOfHoldfast(t, ctx, 1, 32)
 	cases, err := os.ReadDir("testdata/slurm/cases")
 	if err != nil {
@@ -190,6 +190,24 @@ func TestInteropSlurmGivesTheSame(t *testing.T) {
 		})
 	}
 	all.Wait()
+}
+
+func TestInteropSlurmGroupsOperatorsAndPreemption(t *testing.T) {
+	ctx := bounded(t)
+	u, c := userOfHoldfast(t, ctx, 1, 1, client.Partition{Name: "spare", Preemptible: true})
+	u.prefix, u.env = []string{"setpriv", "--reuid=nobody", "--regid=65533", "--clear-groups"}, append(u.env, "ADMIN="+c.AdminToken)
+	out, err := u.run(ctx, "work", slurmFile(t, "helpers.sh")+`
+		ulimit -Sn 5000
+		submit -o log --wrap 'ulimit -n; [ -n "$SLURM_RESTART_COUNT" ] || sleep 100'
+		await test -s log
+		HOLDFAST_TOKEN=$ADMIN scontrol requeue $id && outcome
+		stat -c %g log && cat log
+		submit -p spare --no-requeue --wrap 'touch begun; sleep 100'
+		await test -e begun
+		srun -Q true && outcome`)
+	if want := "ID|COMPLETED|0:0\n65533\n5000\nID|PREEMPTED|0:0\n"; err != nil || out != want {
+		t.Errorf("got %q, %v", out, err)
+	}
 }
 
 // throughLeaderKill runs a script that creates the file kill-the-leader, and then waits for the file killed.

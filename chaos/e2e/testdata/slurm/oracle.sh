@@ -1,5 +1,5 @@
 #!/bin/bash
-# Usage: oracle.sh DIR
+# Usage: oracle.sh DIR CPUS
 # Runs Debian's Slurm with accounting until SIGTERM. It needs root and a network
 # namespace of its own, and keeps everything in DIR. DIR/ready appears when it takes jobs.
 set -eu
@@ -11,6 +11,8 @@ cat >"$SLURM_CONF" <<END
 ClusterName=holdfast
 SlurmctldHost=$host(127.0.0.1)
 AuthType=auth/none
+# A requeued job waits this long.
+AuthInfo=cred_expire=5
 CredType=cred/none
 StateSaveLocation=$dir/state
 SlurmdSpoolDir=$dir/spool
@@ -22,12 +24,12 @@ MailProg=/bin/true
 KillWait=5
 SelectType=select/cons_tres
 SelectTypeParameters=CR_CPU_Memory
-SchedulerParameters=batch_sched_delay=0,sched_min_interval=0
+SchedulerParameters=batch_sched_delay=0,sched_min_interval=0,sched_interval=1
 SlurmdParameters=config_overrides
 AccountingStorageType=accounting_storage/slurmdbd
 AccountingStorageHost=127.0.0.1
 DefMemPerCPU=128
-NodeName=node1 NodeAddr=127.0.0.1 NodeHostname=$host CPUs=32 RealMemory=8192
+NodeName=node1 NodeAddr=127.0.0.1 NodeHostname=$host CPUs=$2 RealMemory=8192
 PartitionName=batch Nodes=node1 Default=YES
 PartitionName=short Nodes=node1 MaxTime=30 DefaultTime=10
 END
