@@ -69,6 +69,7 @@ func (m *machine) onPreemption(t *task) {
 // onRequeue follows a task's return to the queue, before it is put in line.
 func (m *machine) onRequeue(t *task) {
 	m.releaseUnits(t)
+	m.settleCommand(t)
 }
 
 // beforeTerminal runs when a task has its terminal state, before ChangeTerminal announces it.
@@ -94,6 +95,7 @@ func (m *machine) afterTerminal(t *task) {
 		m.jobTaskFinished(t)
 	}
 	m.workspaceTaskFinished(t)
+	m.settleCommand(t)
 }
 
 // afterReport runs when a reported attempt's task has finished or is queued again.

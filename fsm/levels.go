@@ -283,6 +283,9 @@ const (
 // ManyGroupsLevel is the feature level from which a host account can have more than MaxHostGroups.
 const ManyGroupsLevel = 12
 
+// CommandRecordLevel is the feature level of TaskCommands.
+const CommandRecordLevel = 12
+
 // KeepRevokedLevel is the feature level from which a portable snapshot names its cluster, and every
 // leader honours RestoreOptions.KeepRevoked.
 const KeepRevokedLevel = 12

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"strings"
 
 	"holdfast/fsm/internal/wire"
@@ -21,6 +22,8 @@ type Filter struct {
 
 	// AllOfJobs exempts the tasks of jobs from Search, for a caller that searches their keys too.
 	AllOfJobs bool
+	// ByCommand applies States to a task's TaskCommand, if it has one, and leaves out the later tasks of its workspace.
+	ByCommand bool
 }
 
 // MaxListLimit bounds one List.
@@ -60,7 +63,7 @@ func (s *State) listChunk(f *Filter, from TaskID, views []*TaskView) ([]*TaskVie
 		walk = s.m.tasks.descend
 	}
 	from = walk(from, listChunk, func(t *task) bool {
-		if f.matches(t) {
+		if f.matches(s.m, t) {
 			views = append(views, s.m.viewWithClaim(t))
 		}
 		return len(views) < f.Limit
@@ -68,14 +71,22 @@ func (s *State) listChunk(f *Filter, from TaskID, views []*TaskView) ([]*TaskVie
 	return views, from
 }
 
-func (f *Filter) matches(t *task) bool {
+func (f *Filter) matches(m *machine, t *task) bool {
 	if f.Owner != "" && t.owner.name != f.Owner || f.Namespace != "" && NamespaceName(t.shape.Namespace) != f.Namespace {
 		return false
+	}
+	state := t.state
+	if f.ByCommand {
+		command, _ := m.commandOf(t)
+		if command.First != 0 {
+			return false
+		}
+		state = cmp.Or(command.State, state)
 	}
 	if len(f.States) > 0 {
 		found := false
 		for _, s := range f.States {
-			found = found || s == t.state
+			found = found || s == state
 		}
 		if !found {
 			return false

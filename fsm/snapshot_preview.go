@@ -149,7 +149,7 @@ func (p *restorePreview) compareTasks(own, merged *machine) {
 // bookkeeping names the tables that only follow others.
 var bookkeeping = []string{
 	"blob_keys", "job_ledger", "job_tasks", "ledger", "unfinished jobs", "policy_history", "settings_history", "token_usage", "tried_nodes", "worker_attempts",
-	"past_users",
+	"past_users", "task_commands",
 }
 
 func (p *restorePreview) compareTable(section uint8, own, merged View) {

@@ -293,6 +293,7 @@ func (m *machine) finish(t *task, state TaskState, reason EndReason) {
 
 func (m *machine) forget(t *task) {
 	m.forgetPastAttempts(t)
+	m.forgetCommand(t)
 	m.touch(t)
 	m.finished.remove(t)
 	m.tasks.remove(t)

@@ -124,6 +124,7 @@ var CmdDeleteWorkspace = DefineCommand(167, "delete_workspace", 2, func(tx *Tx, 
 })
 
 func deleteWorkspace(tx *Tx, w Workspace, reason StopReason) {
+	tx.abandonCommand(tx.joinWorkspace(w), Cancelled, "its workspace was deleted")
 	Workspaces.Delete(tx, w.Key())
 	tx.workspaceDeleted(w, reason)
 	deleteHeaderRules(tx, w.Key())

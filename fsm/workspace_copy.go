@@ -46,6 +46,9 @@ var CmdOpenWorkspace = DefineCommand(169, "open_workspace", WorkspaceLevel, func
 	if old := w.State.Copy; old.ID != "" && old.ID != c.Copy {
 		tx.changes = append(tx.changes, Change{Kind: ChangeCopies, Node: old.Node})
 	}
+	if !c.Restores {
+		tx.loseRunningCommand(w)
+	}
 	w, rolledBack := w.endWait(tx.Now()).opened(c)
 	if rolledBack {
 		r.Count = 1

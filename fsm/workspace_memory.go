@@ -141,6 +141,7 @@ var CmdFailWorkspaceRestore = DefineCommand(155, "fail_workspace_restore", Runti
 	if c.Retry {
 		return retryRestore(tx, w)
 	}
+	tx.loseRunningCommand(w)
 	next := WorkspaceMemory{Error: c.Error}
 	expireMemory(tx, w.Namespace, w.State.Memory, next)
 	w.State.Memory = next

@@ -27,6 +27,7 @@ type WorkspaceRecord struct {
 	Home    NodeView       // the node of State.Copy; zero if there is none
 	Level   uint32         // the cluster's feature level
 	Volumes []Volume       // that Run writes
+	Command TaskCommand    // of State.CommandTask; zero if there is none
 }
 
 // Phase returns the workspace's phase.
@@ -112,6 +113,9 @@ func (m *machine) joinWorkspace(w Workspace) WorkspaceRecord {
 	if t := m.tasks.get(w.Task); t != nil {
 		r.Run = t.view()
 		r.Volumes = m.volumesWrittenBy(t)
+	}
+	if first := r.State.CommandTask; first != 0 {
+		r.Command, _ = TaskCommands.Get(m, first.String())
 	}
 	if home := m.nodes[r.State.Copy.Node]; home != nil {
 		r.Home = m.nodeView(home)

@@ -56,7 +56,8 @@ type WorkspaceState struct {
 	ResumeOn     NodeID     `cbor:"71,keyasint,omitempty"` // of the StartWorkspace of its latest task
 	WaitingSince int64      `cbor:"72,keyasint,omitempty"` // it has not run since: see WorkspaceRecord.DeadlineAt
 
-	Command *CommandResult `cbor:"470,keyasint,omitempty"`
+	Command     *CommandResult `cbor:"470,keyasint,omitempty"`
+	CommandTask TaskID         `cbor:"600,keyasint,omitempty"` // the task that has its TaskCommand
 }
 
 // WorkspaceCopy is a workspace's files on one node.
@@ -201,6 +202,7 @@ var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, fu
 	memory := state.Memory.started(c.Memory, restart)
 	expireMemory(tx, w.Namespace, state.Memory, memory)
 	state.Memory = memory
+	state.CommandTask = tx.trackCommand(old, w.Task, state.Spec)
 	state.FormerOwner = ""
 	state.SleptByNode = false
 	state.ResumeOn = c.ResumeOn

@@ -48,6 +48,8 @@ type Record struct {
 	Past        []fsm.PastAttempt `cbor:"450,keyasint,omitempty"`
 	EarlierLogs []fsm.TaskFiles   `cbor:"451,keyasint,omitempty"`
 
+	Command fsm.TaskCommand `cbor:"600,keyasint,omitzero"`
+
 	job       fsm.JobID // set while it is written
 	namespace string    // set once it is read
 }

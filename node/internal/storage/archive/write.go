@@ -89,6 +89,10 @@ func planSegments(state *fsm.State, tasks []*fsm.TaskView) (segments [][]*Record
 		record := newRecord(t, files)
 		record.addPast(state, fsm.NamespaceName(t.Shape.Namespace))
 		more := int64(recordBytes + len(t.SpecBytes) + pastBytes*(len(record.Past)+len(record.EarlierLogs)))
+		if command, has := fsm.TaskCommands.Get(state, t.ID.String()); has {
+			record.Command = command
+			more += int64(recordBytes + len(command.Result.Output) + len(command.Result.Message))
+		}
 		if r := t.Result; r != nil {
 			more += int64(len(r.Tail) + len(r.Message) + 300*len(r.Egress))
 		}
