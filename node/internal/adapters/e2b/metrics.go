@@ -10,17 +10,13 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/node/internal/framework/problem"
+	"holdfast/node/internal/work/sessions"
+	"holdfast/node/internal/work/workspace"
 )
 
-// sampleScript prints the CPU ticks of all processes during a fifth of a second, their
-// resident kibibytes, and the size, total and free blocks of the file system.
-const sampleScript = `
-ticks() { t=0; for p in /proc/[0-9]*; do read -r s <"$p/stat" && set -- ${s##*) } && t=$((t + ${12} + ${13} + ${14} + ${15})); done 2>/dev/null; }
-ticks; before=$t; sleep 0.2; ticks; kib=0
-for p in /proc/[0-9]*; do while read -r key value _; do [ "$key" = VmRSS: ] && kib=$((kib + value)); done <"$p/status"; done 2>/dev/null
-echo $((t - before)) $kib $(stat -f -c '%S %b %f' /work)`
-
-const ticksPerSample = 20 // USER_HZ is 100
+// cpuSampleTime lies between the two measurements that give the use of CPUs.
+const cpuSampleTime = 200 * time.Millisecond
 
 type metric struct {
 	Timestamp     time.Time `json:"timestamp"`
@@ -58,18 +54,65 @@ func (c *call) metrics(ctx context.Context) (any, error) {
 	if err != nil || w.State != "running" || !wanted {
 		return []metric{}, err
 	}
-	r, err := c.API.ExecWorkspace(ctx, w.Name, client.ExecRequest{Command: []string{"sh", "-c", sampleScript}, Timeout: client.Duration(10 * time.Second)}, nil)
+	record, _ := c.host.State.Workspace(c.Caller.Namespace + "/" + w.Name)
+	if err := c.host.Pipeline.Authorize(c.Caller, "exec-workspace", workspace.Resource(record.Workspace)); err != nil {
+		return nil, &problem.From(err).Problem
+	}
+	return c.sample(ctx, w, func() (sessions.Load, error) { return c.load(ctx, w.Name) })
+}
+
+func (c *call) sample(ctx context.Context, w *client.Workspace, measure func() (sessions.Load, error)) ([]metric, error) {
+	before, err := measure()
+	m := metric{CPUCount: c.show(w).CPUCount, MemTotal: w.Resources.MemoryBytes, DiskUsed: before.DiskUsedBytes, DiskTotal: before.DiskBytes}
+	if err != nil || m.DiskTotal == 0 { // the sandbox is still starting, or its node is of an earlier release
+		m.DiskUsed, m.DiskTotal, err = c.statDisk(ctx, w.Name)
+		if err != nil {
+			return nil, err
+		}
+		before, err = measure()
+	}
 	if err != nil {
 		return nil, err
 	}
-	var ticks, kib, block, blocks, free int64
-	if _, err := fmt.Sscan(r.Stdout, &ticks, &kib, &block, &blocks, &free); err != nil {
-		return nil, refuse(http.StatusConflict, fmt.Sprintf("metrics need sh, sleep and stat in the sandbox: %.200s%.200s", r.Message, r.Stderr))
+	select {
+	case <-time.After(cpuSampleTime):
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
-	now := c.host.Now().UTC()
-	cores := float64(max(ticks, 0)) / ticksPerSample
-	return []metric{{
-		Timestamp: now, TimestampUnix: now.Unix(), CPUCount: c.show(w).CPUCount, CPUUsedPct: min(100, 100*cores*1000/float64(max(w.Resources.CPUMillis, w.Resources.MaxCPUMillis, 1))),
-		MemUsed: min(kib<<10, w.Resources.MemoryBytes), MemTotal: w.Resources.MemoryBytes, DiskUsed: (blocks - free) * block, DiskTotal: blocks * block,
-	}}, nil
+	after, err := measure()
+	if err != nil {
+		return nil, err
+	}
+	usedMillis := 1000 * float64(max(after.CPU-before.CPU, 0)) / float64(max(after.At-before.At, int64(cpuSampleTime)))
+	m.CPUUsedPct = min(100, 100*usedMillis/float64(max(w.Resources.CPUMillis, w.Resources.MaxCPUMillis, 1)))
+	m.MemUsed = min(after.MemoryBytes, m.MemTotal)
+	m.Timestamp = c.host.Now().UTC()
+	m.TimestampUnix = m.Timestamp.Unix()
+	return []metric{m}, nil
+}
+
+// load asks a sandbox's node what the sandbox uses.
+func (c *call) load(ctx context.Context, name string) (sessions.Load, error) {
+	record, _ := c.host.State.Workspace(c.Caller.Namespace + "/" + name)
+	if record.Assigned() {
+		loads, err := sessions.Feature.Of(c.host).Loads(ctx, record.Run.Node, record.Task)
+		if err == nil && len(loads) > 0 {
+			return loads[0], nil
+		}
+	}
+	return sessions.Load{}, refuse(http.StatusServiceUnavailable, "the sandbox could not be measured, because it has stopped or its node does not respond: try again")
+}
+
+// statDisk waits for a sandbox, and measures /work from inside it.
+func (c *call) statDisk(ctx context.Context, name string) (used, total int64, _ error) {
+	stat := client.ExecRequest{Command: []string{"stat", "-f", "-c", "%S %b %f", "/work"}, Timeout: client.Duration(10 * time.Second)}
+	r, err := c.API.ExecWorkspace(sessions.LogAs(ctx, "(measure the disk)"), name, stat, nil)
+	if err != nil {
+		return 0, 0, err
+	}
+	var block, blocks, free int64
+	if _, err := fmt.Sscan(r.Stdout, &block, &blocks, &free); err != nil {
+		return 0, 0, refuse(http.StatusConflict, fmt.Sprintf("metrics need stat in this sandbox: %.200s%.200s", r.Message, r.Stderr))
+	}
+	return (blocks - free) * block, blocks * block, nil
 }
