@@ -137,6 +137,9 @@ type Request struct {
 	TerminalModes []byte `cbor:"106,keyasint,omitempty"`
 	HalfClose     bool   `cbor:"107,keyasint,omitempty"` // for OpConnect: input may go on after the port has finished sending
 
+	// Last makes OpAttach wait for the end of the process, and send only so many bytes. An older agent ignores it.
+	Last int64 `cbor:"600,keyasint,omitempty"`
+
 	SpareChildren bool `cbor:"115,keyasint,omitempty"` // for OpStart: Timeout kills only the command
 
 	BuildStep bool     `cbor:"130,keyasint,omitempty"` // see client.ExecRequest

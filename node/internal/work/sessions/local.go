@@ -1,8 +1,10 @@
 package sessions
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"net"
 	"sync"
 
@@ -19,8 +21,10 @@ const OneCommandTag = "holdfast-command"
 
 // observe passes use a session with an attempt on this node.
 func (s *Service) observe(ctx context.Context, ref attempt.Ref, use func(*Session) error) error {
-	in := s.running(ref)
-	if in == nil {
+	s.mu.Lock()
+	in := s.targets[ref]
+	s.mu.Unlock()
+	if in == nil || in.agent != nil && in.ended() { // without an agent, the results of processes outlast the sandbox
 		return errNotRunning
 	}
 	ours, theirs := net.Pipe()
@@ -46,8 +50,18 @@ func (s *Service) Processes(ctx context.Context, ref attempt.Ref) ([]client.Proc
 	return list.Processes, err
 }
 
-// LastOutput returns up to limit bytes from the end of the output of a process that has ended.
-func (s *Service) LastOutput(ctx context.Context, ref attempt.Ref, p client.Process, limit int) (output []byte, _ error) {
+// EndedCommand is how the process with OneCommandTag has ended.
+type EndedCommand struct {
+	Process   string
+	Result    *client.ExecResult
+	Output    []byte // the end of stdout and stderr together
+	Truncated bool
+}
+
+// AwaitCommand passes found the ID of the process with OneCommandTag, and returns once that
+// has ended, with up to limit bytes of its output.
+func (s *Service) AwaitCommand(ctx context.Context, ref attempt.Ref, limit int, found func(process string) error) (EndedCommand, error) {
+	var ended EndedCommand
 	collect := func(line client.ExecOutput) error {
 		if len(line.Stdout) == 0 { // a heartbeat
 			return nil
@@ -56,13 +70,22 @@ func (s *Service) LastOutput(ctx context.Context, ref attempt.Ref, p client.Proc
 		if err := json.Unmarshal(line.Stdout, &piece); err != nil {
 			return err
 		}
-		output = append(append(output, piece.Stdout...), piece.Stderr...)
-		output = output[max(0, len(output)-limit):]
+		if ended.Process == "" {
+			ended.Process = piece.Process
+			return found(piece.Process)
+		}
+		output := append(append(ended.Output, piece.Stdout...), piece.Stderr...)
+		ended.Output = output[max(0, len(output)-limit):]
+		ended.Truncated = ended.Truncated || piece.Offset > int64(len(ended.Output))
+		ended.Result = piece.Result
 		return nil
 	}
 	err := s.observe(ctx, ref, func(session *Session) error {
-		_, err := session.Run(ctx, Request{Op: OpAttach, Process: p.ID, Offset: max(0, p.OutputBytes-int64(limit))}, Streams{Output: collect})
+		_, err := session.Run(ctx, Request{Op: OpAttach, Process: OneCommandTag, Last: int64(limit)}, Streams{Output: collect})
 		return err
 	})
-	return output, err
+	if ended.Result != nil { // even if its sandbox has ended since
+		return ended, nil
+	}
+	return ended, cmp.Or(err, errors.New("the command is still running"))
 }

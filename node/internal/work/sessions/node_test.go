@@ -104,6 +104,7 @@ func (w *testWorkspace) Done() <-chan struct{} { return w.done }
 func (w *testWorkspace) Wait() sandbox.Result  { return sandbox.Result{Reason: sandbox.EndCancelled} }
 func (w *testWorkspace) Closing() bool         { return w.stopping.Load() }
 func (w *testWorkspace) Stopping() bool        { return w.signalled.Load() }
+func (w *testWorkspace) CommandStarted()       {}
 func (w *testWorkspace) BeginWrite() func()    { return func() {} }
 
 func (w *testWorkspace) BeginChange(context.Context) (func(), error) { return func() {}, nil }

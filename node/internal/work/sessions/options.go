@@ -36,6 +36,8 @@ type Options struct {
 	Admit func(fsm.WorkspaceRecord) error
 	// OneCommand gives a new workspace fsm.Spec.OneCommand, once the cluster can.
 	OneCommand bool
+	// ListCommands lists tasks with fsm.Filter.ByCommand.
+	ListCommands bool
 }
 
 type optionsKey struct{}

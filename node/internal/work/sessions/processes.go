@@ -196,6 +196,14 @@ func (in *target) attach(ctx context.Context, req Request, w io.Writer) error {
 	if err := lines.Encode(client.ProcessOutput{Process: p.info.ID}); err != nil {
 		return err
 	}
+	if req.Last > 0 {
+		select {
+		case <-p.done:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		req.Offset = max(0, p.output.size()-req.Last)
+	}
 	if err := p.output.read(ctx, req.Offset, req.Follow, func(out client.ProcessOutput) error { return lines.Encode(out) }); err != nil {
 		return err
 	}

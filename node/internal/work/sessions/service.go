@@ -45,6 +45,8 @@ type Workspace interface {
 	BeginChange(ctx context.Context) (done func(), err error)
 	// BeginCall marks the start of an operation that a sleep would cut off.
 	BeginCall() (done func())
+	// CommandStarted follows the start of a process with OneCommandTag.
+	CommandStarted()
 	// Control performs OpSave, OpStop or OpRelocate.
 	Control(ctx context.Context, req Request) (client.ExecResult, error)
 }
@@ -313,7 +315,11 @@ func (in *target) perform(ctx context.Context, req Request, p *peer) (result cli
 		}
 		defer changed()
 	}
-	return in.operate(ctx, req, p)
+	result, err = in.operate(ctx, req, p)
+	if err == nil && req.Op == OpStart && req.Tag == OneCommandTag {
+		in.workspace.CommandStarted()
+	}
+	return result, err
 }
 
 func (in *target) explain(err error) *rpc.Error {

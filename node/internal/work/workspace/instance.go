@@ -32,6 +32,7 @@ type instance struct {
 	cancel     context.CancelFunc
 	background sync.WaitGroup // its effects and its automatic save
 	incoming   atomic.Int32   // sessions that a sleep would cut off, such as connections to its ports
+	command    commandWatch
 
 	saving    sync.Mutex // so that an older save cannot replace a newer one
 	saveState            // guarded by saving

@@ -145,7 +145,8 @@ func (s *Service) add(in *instance, sb sandbox.Instance) {
 	delete(s.starting, in)
 	s.instances[in.Ref()] = in
 	if in.Spec.OneCommand {
-		in.background.Go(in.stopWhenDone)
+		in.command.wake = make(chan struct{}, 1)
+		in.background.Go(in.watchCommand)
 	}
 	if s.monitoring {
 		return

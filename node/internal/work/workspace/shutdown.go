@@ -105,6 +105,9 @@ func (s *Service) shutDownAll(maxGrace time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, in := range s.instances {
+		if in.shutsDownAsTask() {
+			continue
+		}
 		in.step(shutdownEnding(min(in.Spec.KillGrace, maxGrace), time.Now()))
 	}
 }

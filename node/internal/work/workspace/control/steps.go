@@ -24,7 +24,7 @@ func NextStep(w fsm.WorkspaceRecord, draining bool, now int64) Step {
 		return StepDelete
 	case expired && !w.Ended():
 		return StepStop
-	case w.Assigned() && draining:
+	case w.Assigned() && draining && !w.Command.Pending(): // a drain waits for a command as for a task
 		return StepRelocate
 	case w.Phase() == fsm.PhaseWaiting && w.Run.RetryAt == 0 && needsRescue(w) && w.State.SaveError != "":
 		return StepResume
