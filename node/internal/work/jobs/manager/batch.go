@@ -27,7 +27,7 @@ func checkVolumeWriters(step *client.StepSpec, plan *fsm.StepPlan, f *problem.Fa
 	writes := slices.ContainsFunc(step.Volumes, func(v client.VolumeMount) bool { return v.Mode == client.VolumeReadWrite })
 	isArray := step.Array != "" || step.Lines != nil
 	if writes && isArray && (plan.MaxParallel != 1 || step.Batch > 1) {
-		f.Add("volumes", "an rw volume has one writer at a time: give the array --max-parallel 1 and no --batch, or use outputs or the mode cache")
+		f.Add("volumes", "an rw volume has one writer at a time: give the array --max-parallel 1 and no --batch, or use outputs")
 	}
 }
 
