@@ -390,6 +390,9 @@ func (r *credentialRig) mcpArguments(t *testing.T, tool *mcp.Tool, task, fresh s
 	var schema struct{ Required []string }
 	secretOK(t, json.Unmarshal(accessMust(json.Marshal(tool.InputSchema))(t), &schema))
 	arguments := mcpJSON{}
+	if tool.Name == "workspace_write_files" { // it needs one of two optional arguments
+		arguments["files"] = samples["files"]
+	}
 	for _, name := range schema.Required {
 		arguments[name] = cmp.Or(samples[name], any("text"))
 	}

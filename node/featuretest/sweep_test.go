@@ -29,9 +29,7 @@ func (team sweepTeam) checkIdle(t *testing.T) error {
 	return nil
 }
 
-func TestSweep(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
-	t.Parallel()
+func newSweepTeam(t *testing.T) sweepTeam {
 	n, ctx := secretCluster(t, 2)[0], t.Context()
 	accessMust(n.Admin.SetSetting(ctx, "rate_limit.mcp", 0))(t)
 	accessMust(n.Admin.CreateNamespace(ctx, client.NamespaceRequest{Name: "research", Quota: client.Quota{CPUMillis: 2000}}))(t)
@@ -46,10 +44,19 @@ func TestSweep(t *testing.T) {
 	accessMust(team.admin.CreateWorkspaceSave(ctx, "setup", "project-v1"))(t)
 	secretOK(t, team.admin.DeleteWorkspace(ctx, "setup"))
 	accessMust(team.admin.CreateTemplate(ctx, client.TemplateRequest{Name: "project", Save: "project-v1"}))(t)
+	return team
+}
 
+func TestSweep(t *testing.T) {
+	suite.Mark(t, suite.Cluster)
+	t.Parallel()
+	team := newSweepTeam(t)
 	t.Run("fifty items in four calls", func(t *testing.T) { sweepOfFifty(t, team) })
 	t.Run("template", func(t *testing.T) { sweepOnTemplate(t, team) })
 	t.Run("summary", func(t *testing.T) { sweepSummary(t, team) })
+	t.Run("collected files", func(t *testing.T) { sweepBeyondTheQuota(t, team, 24) })
+	t.Run("awkward items", func(t *testing.T) { sweepOfAwkwardItems(t, team) })
+	t.Run("volumes", func(t *testing.T) { sweepWithVolumes(t, team) })
 	t.Run("private saves", func(t *testing.T) { sweepKeepsSavesPrivate(t, team) })
 	t.Run("run_command", func(t *testing.T) { commandsFreeTheQuota(t, team) })
 	t.Run("an interrupted command", func(t *testing.T) { interruptedCommandsHaveNotSucceeded(t, team) })
@@ -213,6 +220,7 @@ func commandsFreeTheQuota(t *testing.T, team sweepTeam) {
 	}
 	s.want("get_task", mcpJSON{"task_id": w.Task}, `"state":"failed"`, `"exit_code":3`)
 	stranger := mcpConnect(t, team.n, team.token(t, "submitter"), "")
+	stranger.want("get_task", mcpJSON{"task_id": w.Task}, `"state":"failed"`, `"stdout":""`)
 	stranger.want("workspace_get_process", mcpJSON{"workspace": name, "process": ended[0]["process"]}, "error: ", "not yours")
 	s.want("workspace_get_process", mcpJSON{"workspace": name, "process": waiting["process"]}, "error: ", "has no process")
 	for _, path := range []string{"out", "/tmp/out"} {

@@ -129,7 +129,7 @@ func (s *Routes) admitMCP(ctx context.Context, c *core.Call, req *mcpserver.Requ
 		start, _, err := s.workspaces.UseTemplate(ctx, c.Caller, name, customize)
 		return start, err
 	}
-	req.Source = func(ctx context.Context, name, from string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, string, error) {
+	req.Source = func(ctx context.Context, name, from string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, []string, string, error) {
 		return s.workspaces.UseSource(ctx, c.Caller, name, from, customize)
 	}
 	req.API, err = s.clientFor(c.Caller, true)

@@ -12,6 +12,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/framework/problem"
+	"holdfast/node/internal/work/sessions"
 	"holdfast/node/internal/work/taskspec"
 	"holdfast/node/internal/work/waiting"
 )
@@ -72,6 +73,7 @@ func (s *Routes) listTasks(ctx context.Context, c *core.Call, in *listInput) (*c
 	if in.Waiting {
 		in.Limit = min(in.Limit, maxExplained)
 	}
+	filter.ByCommand = sessions.OptionsOf(ctx).ListCommands
 	filter.Limit = in.Limit + 1 // one more tells whether there is another page
 	items := s.itemsFor(c)
 	views, err := items.search(ctx, filter)

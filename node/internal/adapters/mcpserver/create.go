@@ -27,6 +27,8 @@ type plan struct {
 	client.WorkspaceRequest
 	later  []decodedFile // to write once it runs
 	notice string
+
+	omittedVolumes []string // that its source writes
 }
 
 func (c *call) plan(ctx context.Context, a createArgs) (p plan, err error) {
@@ -51,7 +53,7 @@ func (c *call) plan(ctx context.Context, a createArgs) (p plan, err error) {
 		p.From = a.From // without a spec, a restart keeps the old one
 		return p, nil
 	case a.From != "":
-		p.WorkspaceRequest, p.notice, err = requestOf(ctx).Source(ctx, a.Workspace, a.From, apply)
+		p.WorkspaceRequest, p.omittedVolumes, p.notice, err = requestOf(ctx).Source(ctx, a.Workspace, a.From, apply)
 		if source, _ := c.host.State.Workspace(requestOf(ctx).Caller.Namespace + "/" + a.From); source.Assigned() && a.Workspace != "" && a.From != a.Workspace {
 			p.notice = workcopy.JoinNotices(p.notice, "its files are from the last save of "+a.From+": for later changes, call workspace_save first, or use workspace_fork")
 		}
@@ -92,6 +94,9 @@ func (c *call) createWorkspace(ctx context.Context, a createArgs) (workspaceSumm
 	w = cmp.Or(w, created)                           // it exists, and may still be queued
 	if !strings.Contains(w.Notice, created.Notice) { // only the response to the creation says what it lacks
 		w.Notice = workcopy.JoinNotices(created.Notice, w.Notice)
+	}
+	for _, name := range p.omittedVolumes {
+		p.notice = workcopy.JoinNotices(p.notice, "it does not inherit volume "+name+", which has one writer at a time")
 	}
 	w.Notice = workcopy.JoinNotices(p.notice, w.Notice)
 	if err := c.write(ctx, w.Name, p.later); err != nil {

@@ -78,7 +78,8 @@ func (c *call) execWorkspace(ctx context.Context, a execArgs) (execReport, error
 	}})
 	if err != nil && context.Cause(ctx) == context.DeadlineExceeded {
 		if r, err = started, nil; r == nil {
-			err = fmt.Errorf("workspace %s did not start within %v, so the command did not run: see workspace_list and cluster_status, and try again", a.Workspace, timeout)
+			why := cmp.Or(c.whyQueued(ctx, a.Workspace), "see workspace_list and cluster_status, and try again")
+			err = fmt.Errorf("workspace %s did not start within %v, so the command did not run: %s", a.Workspace, timeout, why)
 		}
 	}
 	if err != nil {

@@ -96,7 +96,7 @@ func TestKeptResultOfACommandThatExitedDuringAStop(t *testing.T) {
 		result := fsm.CommandResult{Process: "p", Reason: "exit", Message: sessions.StopNote}
 		r.state.Must(fsm.CmdRecordCommand, fsm.RecordCommand{By: r.by, Result: result})
 
-		task, _ := r.reportCommand(r.ctx, &client.Task{ID: r.by.Task.String(), Workspace: "w"})
+		task, _, _ := r.reportCommand(r.ctx, &client.Task{ID: r.by.Task.String(), Workspace: "w"})
 		if task.State != state {
 			t.Errorf("get_task with %s: %+v", onLoss, task)
 		}

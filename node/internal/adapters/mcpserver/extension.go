@@ -76,7 +76,7 @@ func (s *Server) addTasksExtension() {
 			if p == nil || !hasTasks(p.Meta) {
 				return nil, errNeedsTasks
 			}
-			result, err := (&call{Client: requestOf(ctx).API}).taskMethod(ctx, method, p.TaskID)
+			result, err := (&call{Client: requestOf(ctx).API, host: s.host}).taskMethod(ctx, method, p.TaskID)
 			requestOf(ctx).unavailable.Store(client.HasCode(err, client.CodeUnavailable))
 			switch {
 			case p.TaskID == "", client.IsNotFound(err), client.IsInvalid(err), client.IsForbidden(err):
@@ -102,6 +102,15 @@ func (c *call) taskMethod(ctx context.Context, method, id string) (mcp.Result, e
 	if err != nil || method == "tasks/update" { // no task asks for input, so any response is stale
 		return acknowledged, err
 	}
+	r, isCommand, err := c.reportCommand(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	if isCommand {
+		t.State = r.State
+	} else {
+		r = c.report(ctx, t)
+	}
 	status := describeTask("complete", t)
 	switch t.State {
 	case "cancelled":
@@ -109,7 +118,7 @@ func (c *call) taskMethod(ctx context.Context, method, id string) (mcp.Result, e
 	case "expired":
 		status.Status, status.Error = "failed", &jsonrpc.Error{Code: jsonrpc.CodeInternalError, Message: "no node could start the task in time"}
 	case "succeeded", "failed":
-		report := resultText(c.report(ctx, t))
+		report := resultText(r)
 		status.Status, status.Result = "completed", map[string]any{
 			"resultType": "complete", "isError": t.State == "failed",
 			"structuredContent": json.RawMessage(report), "content": []mcp.Content{&mcp.TextContent{Text: report}},

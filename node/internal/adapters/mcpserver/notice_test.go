@@ -9,7 +9,7 @@ import (
 func TestNoticeIsInStructuredContentAndErrors(t *testing.T) {
 	const notice = "rolled back"
 	for want, out := range map[string]any{
-		`{"files_written":2,"notice":"rolled back"}`: writeReport{2},
+		`{"files_written":2,"notice":"rolled back"}`: writeReport{Written: 2},
 		`"notice":"rolled back; not UTF-8"`:          page{Notice: "not UTF-8"},
 		`"notice":"it was rolled back"`:              execReport{Notice: "it was rolled back"},
 	} {

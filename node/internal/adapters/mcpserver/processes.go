@@ -73,6 +73,11 @@ func (c *call) getProcess(ctx context.Context, a processArgs) (processReport, er
 	if attached && limited.Err() != nil { // it still runs
 		err = nil
 	}
+	if result != nil || attached && err != nil {
+		if r, ok := c.recordedProcess(ctx, a, recordWait); ok {
+			return r, nil
+		}
+	}
 	if err != nil { // its workspace may just have stopped
 		if r, ok := c.keptProcess(ctx, a); ok {
 			return r, nil

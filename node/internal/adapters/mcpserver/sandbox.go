@@ -15,7 +15,7 @@ type sandboxArgs struct {
 	Runtime      string            `json:"runtime,omitempty" jsonschema:"gvisor for a kernel of its own: real users and root, and in a workspace processes that survive a stop or fork. It needs an image, and builds are slower. Default native"`
 	AllowHosts   []string          `json:"allow_hosts,omitempty" jsonschema:"HOST (ports 80 and 443), HOST:PORT, *.DOMAIN or * for all public hosts, as policy permits. Default none, or a source's; [] clears from's"`
 	Credentials  map[string]string `json:"credentials,omitempty" jsonschema:"Maps a variable to a stored secret's name. It holds a placeholder, which becomes the secret in HTTPS headers to its host"`
-	Volumes      []string          `json:"volumes,omitempty" jsonschema:"Existing volumes, as NAME:/path[:MODE]. MODE is ro (default), cache (private, published on success) or rw (kept; one writer at a time)"`
+	Volumes      []string          `json:"volumes,omitempty" jsonschema:"Existing volumes, as NAME:/path[:MODE]. MODE is ro (default), cache (private; the last to succeed replaces the volume) or rw (kept; one writer at a time)"`
 	CPUMillis    int               `json:"cpu_millis,omitempty" jsonschema:"CPU limit in thousandths of a core; default 500"`
 	MaxCPUMillis int               `json:"max_cpu_millis,omitempty" jsonschema:"Use idle CPUs beyond cpu_millis, up to this"`
 	MemoryMiB    int64             `json:"memory_mib,omitempty" jsonschema:"Memory limit; default 512"`

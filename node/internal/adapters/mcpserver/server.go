@@ -136,6 +136,9 @@ func (s *Server) callTool(ctx context.Context, req *mcp.CallToolRequest, next mc
 	}
 	defer reportProgress(ctx, req, progressInterval)()
 	req.Params.Arguments = withoutNulls(req.Params.Arguments)
+	if name == "submit_task" {
+		req.Params.Arguments = quoteItems(req.Params.Arguments)
+	}
 	result, err := next(ctx, methodCallTool, req)
 	if r, ok := result.(*mcp.CallToolResult); ok && err == nil {
 		if pending, ok := errors.AsType[pendingTask](r.GetError()); ok {

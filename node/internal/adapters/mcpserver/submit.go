@@ -11,6 +11,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/storage/workcopy"
 	"holdfast/node/internal/work/taskspec"
+	"holdfast/node/internal/work/workspace"
 )
 
 type submitTaskArgs struct {
@@ -72,6 +73,7 @@ func (c *call) planTask(ctx context.Context, a submitTaskArgs) (p plan, err erro
 		filesFrom = taskspec.FromTemplate + a.Template
 	}
 	p.Spec.FilesFrom = filesFrom
+	labelOmittedVolumes(p.Spec, p.omittedVolumes)
 	p.notice = workcopy.JoinNotices(saveNotice, p.notice)
 	return p, nil
 }
@@ -85,7 +87,24 @@ func (c *call) saveNow(ctx context.Context, name string) (digest, notice string,
 	if w.Save == nil {
 		return "", "", fmt.Errorf("you may not read the files of workspace %s, so no task of yours can start from it", name)
 	}
-	return w.Save.Digest, w.Notice, nil
+	return w.Save.Digest, w.Notice, c.failForRollback(ctx, name)
+}
+
+// failForRollback applies a workspace's OnLoss to tasks that would start from its files. They never have its processes.
+func (c *call) failForRollback(ctx context.Context, name string) error {
+	caller := requestOf(ctx).Caller
+	w, _ := c.host.State.Workspace(caller.Namespace + "/" + name) // the save has brought this server up to date
+	lostAt, onLoss := w.UntoldLosses().FilesAt, workspace.OnLossOf(w.Spec())
+	if lostAt == 0 || onLoss == workspace.WarnOnLoss {
+		return nil
+	}
+	advice := "Prepare a new workspace"
+	if onLoss == workspace.FailOnLoss {
+		advice = "Check them; the next call uses them as they are"
+		told := fsm.TellWorkspaceLosses{Key: w.Key(), CreatedAt: w.CreatedAt, Losses: fsm.LossTimes{FilesAt: lostAt}}
+		_, _ = c.host.Propose(ctx, caller.Principal, fsm.CmdTellWorkspaceLosses, told) // otherwise the next call fails too
+	}
+	return fmt.Errorf("nothing was run, because workspace %s was rolled back at %s, and recent changes to its files may be missing. %s", name, workcopy.FormatTime(lostAt), advice)
 }
 
 func (c *call) submitTask(ctx context.Context, a submitTaskArgs) (submitReport, error) {
@@ -119,10 +138,16 @@ func (c *call) submitOne(ctx context.Context, spec client.TaskSpec, waitSeconds 
 		latest, _ := c.await(ctx, t.ID, seconds(waitSeconds)) // an error would hide the ID
 		t = cmp.Or(latest, t)
 	}
-	return submitReport{taskSummary: summarize(t)}, nil
+	return submitReport{taskSummary: summarize(t), Message: workcopy.JoinNotices(omittedVolumeNotes(spec.Labels)...)}, nil
 }
 
 func (c *call) submitSweep(ctx context.Context, spec client.TaskSpec, a submitTaskArgs) (submitReport, error) {
+	if err := checkSweepVolumes(spec.Volumes); err != nil {
+		return submitReport{}, err
+	}
+	caller := requestOf(ctx).Caller
+	asked := cmp.Or(spec.Priority, new(fsm.DefaultPriority))
+	spec.Priority = new(c.host.State.SweepPriority(caller.Namespace, caller.Principal, *asked))
 	j, err := c.SubmitJob(ctx, client.JobSpec{Name: a.Name, Steps: []client.StepSpec{{TaskSpec: spec, Lines: a.Items}}}, c.once...)
 	if err != nil {
 		return submitReport{}, err

@@ -2,8 +2,10 @@ package mcpserver
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -39,6 +41,8 @@ type itemReport struct {
 	Failure   string `json:"failure,omitempty"`
 	Message   string `json:"message,omitempty"`
 	Output    string `json:"output,omitempty"`
+	OutputEnd string `json:"output_end,omitempty" jsonschema:"The end of stdout, if output is cut"`
+	Stderr    string `json:"stderr,omitempty" jsonschema:"Its end"`
 	Truncated bool   `json:"truncated,omitempty"`
 }
 
@@ -55,6 +59,25 @@ func checkItems(items []string) error {
 		return fmt.Errorf("too many items: %d (max %d): split them over several calls", len(items), maxItems)
 	}
 	return nil
+}
+
+// quoteItems turns the numbers among a call's items into strings, before a decoder can make 1.1 of 1.10.
+// The schema names only strings, because not every model API accepts two types.
+func quoteItems(arguments json.RawMessage) json.RawMessage {
+	var members map[string]json.RawMessage
+	var items []json.RawMessage
+	if json.Unmarshal(arguments, &members) != nil || json.Unmarshal(members["items"], &items) != nil {
+		return arguments // the SDK validates it
+	}
+	for i, item := range items {
+		isNumber := item[0] == '-' || '0' <= item[0] && item[0] <= '9'
+		if isNumber {
+			items[i] = json.RawMessage(strconv.Quote(string(item)))
+		}
+	}
+	members["items"], _ = json.Marshal(items) // they were just decoded
+	quoted, _ := json.Marshal(members)
+	return quoted
 }
 
 func summarizeSweep(j *client.Job) taskSummary {
@@ -98,7 +121,7 @@ func (c *call) reportSweep(ctx context.Context, j *client.Job, cursor string) (r
 	r.taskSummary = summarizeSweep(j)
 	n := j.Tasks
 	r.Counts = map[string]int{"queued": n.Pending, "running": n.Running, "succeeded": n.Succeeded, "failed": n.Failed, "cancelled": n.Cancelled}
-	notes := j.Warnings
+	notes := append(c.volumeNotes(ctx, j.ID), j.Warnings...)
 	for _, step := range j.Steps {
 		if step.WaitingFor != nil && n.Running == 0 {
 			notes = append(notes, step.WaitingFor.String())
@@ -120,6 +143,11 @@ func (c *call) reportSweep(ctx context.Context, j *client.Job, cursor string) (r
 		}
 	}
 	r.Items = page.items
+	c.addEnds(ctx, &r)
+	hasOutputs := slices.ContainsFunc(j.Steps, func(s client.JobStep) bool { return s.HasOutputs })
+	if hasOutputs && j.Terminal() && n.Succeeded > 0 {
+		r.hint("To copy the items' files into a workspace, call workspace_write_files with outputs_of %s.", j.ID)
+	}
 	if page.full && j.Terminal() {
 		r.NextCursor = strconv.Itoa(int(skip) + len(page.items))
 	}

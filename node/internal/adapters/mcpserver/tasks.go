@@ -9,6 +9,9 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 
 	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/framework/problem"
+	"holdfast/node/internal/work/sessions"
 )
 
 const (
@@ -23,9 +26,11 @@ func (s *Server) addTaskTools() {
 		`Example: {"command": ["python3", "main.py"], "files": [{"path": "main.py", "content": "print(6*7)"}]}. ` +
 		`It starts in /work if you give files or outputs, and otherwise in /tmp. It cannot see the user's files, and has no network without allow_hosts. ` +
 		`Only the outputs are kept afterwards; use a workspace to run several commands on the same files. ` +
-		`If state is still queued or running, the command continues: follow the hints, and do not run it again.`, runsCode}, (*call).runCommand)
+		`If state is still queued or running, the command continues: follow the hints, and do not run it again. ` +
+		`On a template's files it waits up to a minute for quota, and then fails, saying that nothing ran and what holds the quota.`, runsCode}, (*call).runCommand)
 	addTool(s, tool{"submit_task", "submit-task", "Start a command as run_command does, but return its task_id at once. " +
-		"Then call get_task. For many similar commands, prepare a workspace, and give it in from with a list of items: they run across the cluster, each on a copy of its files.", runsCode}, (*call).submitTask)
+		"Then call get_task. For many similar commands, prepare a workspace, and give it in from with a list of items: they run across the cluster, each on a copy of its files. " +
+		"Items beyond the quota queue behind your other work. To collect their files, name them in outputs, and afterwards call workspace_write_files with outputs_of.", runsCode}, (*call).submitTask)
 	addTool(s, tool{"get_task", "get-task", "Get a task's state and, once it has finished, its exit code and the start of its output. " +
 		"Set wait_seconds instead of calling repeatedly.", reads}, (*call).getTask)
 	addTool(s, tool{"list_tasks", "list-tasks", "List tasks, newest first.", reads}, (*call).listTasks)
@@ -46,7 +51,7 @@ type submitArgs struct {
 	sandboxArgs
 	Template       string   `json:"template,omitempty" jsonschema:"Use the files, image, limits and hosts of a template or named save, from template_list. Other arguments override them"`
 	Name           string   `json:"name,omitempty" jsonschema:"A name to show in list_tasks"`
-	Outputs        []string `json:"outputs,omitempty" jsonschema:"Files or directories in /work to keep for read_output"`
+	Outputs        []string `json:"outputs,omitempty" jsonschema:"Files or directories in /work to keep for read_output and outputs_of"`
 	TimeoutSeconds int      `json:"timeout_seconds,omitempty" jsonschema:"Kill the command after this long; default 3600"`
 }
 
@@ -217,14 +222,25 @@ func (c *call) getTask(ctx context.Context, a getArgs) (progressReport, error) {
 		}
 		return c.reportSweep(ctx, j, a.Cursor)
 	}
-	t, err := c.await(ctx, a.TaskID, seconds(a.WaitSeconds))
+	wait := seconds(a.WaitSeconds)
+	command, err := c.awaitCommand(ctx, a.TaskID, fsm.Running, wait)
 	if err != nil {
 		return progressReport{}, err
 	}
-	if r, ok := c.reportCommand(ctx, t); ok {
-		return progressReport{taskReport: r}, nil
+	if command.exists() {
+		wait = 0 // its workspace may run on
+	}
+	t, err := c.await(ctx, a.TaskID, wait)
+	if err != nil {
+		return progressReport{}, err
+	}
+	if r, ok, err := c.reportCommand(ctx, t); ok || err != nil {
+		return progressReport{taskReport: r}, err
 	}
 	r := c.report(ctx, t)
+	if t.Spec != nil {
+		r.Hints = append(r.Hints, omittedVolumeNotes(t.Spec.Labels)...)
+	}
 	if t.Workspace != "" {
 		r.hint("This is the state of workspace %s, not of a command in it.", t.Workspace)
 	}
@@ -235,7 +251,10 @@ func (c *call) getTask(ctx context.Context, a getArgs) (progressReport, error) {
 func (c *call) cancel(ctx context.Context, id string) (*client.Task, error) {
 	t, err := c.Cancel(ctx, id)
 	if client.IsConflict(err) {
-		return c.Get(ctx, id)
+		t, err = c.Get(ctx, id)
+	}
+	if err == nil && t.Workspace != "" {
+		err = c.cancelCommand(ctx, t)
 	}
 	return t, err
 }
@@ -248,7 +267,21 @@ func (c *call) cancelTask(ctx context.Context, a taskArgs) (taskSummary, error) 
 	if err != nil {
 		return taskSummary{}, err
 	}
-	return summarize(t), nil
+	return c.summarizeCommand(ctx, t)
+}
+
+// summarizeCommand is summarize for a task that may stand for a command in a workspace.
+func (c *call) summarizeCommand(ctx context.Context, t *client.Task) (taskSummary, error) {
+	command, err := c.findCommand(ctx, t.ID)
+	if command.exists() {
+		r := taskReport{taskSummary: summarize(t)}
+		r.setCommand(command)
+		return r.taskSummary, nil
+	}
+	if r, ok := c.reportUnrecorded(ctx, t); ok {
+		return r.taskSummary, err
+	}
+	return summarize(t), err
 }
 
 const defaultListLimit = 20
@@ -264,24 +297,33 @@ type listArgs struct {
 	cursorArgs
 }
 
+type taskRow struct {
+	taskSummary
+	Sweep     string `json:"sweep,omitempty"`
+	Item      string `json:"item,omitempty"`
+	Workspace string `json:"workspace,omitempty"`
+}
+
 type taskList struct {
-	Tasks      []taskSummary `json:"tasks"`
-	NextCursor string        `json:"next_cursor,omitempty"`
+	Tasks      []taskRow `json:"tasks"`
+	NextCursor string    `json:"next_cursor,omitempty"`
 }
 
 func (c *call) listTasks(ctx context.Context, a listArgs) (taskList, error) {
+	ctx = sessions.WithOptions(ctx, sessions.Options{ListCommands: true})
 	found, err := c.ListPage(ctx, client.ListFilter{States: a.States, Name: a.Name, Newest: true, Limit: cmp.Or(a.Limit, defaultListLimit), Cursor: a.Cursor})
 	if err != nil {
 		return taskList{}, err
 	}
-	list := taskList{[]taskSummary{}, found.Cursor}
+	list := taskList{[]taskRow{}, found.Cursor}
 	for _, t := range found.Tasks {
-		summary := summarize(&t)
-		// The API has applied the filter to the workspace's own state.
-		if r, ok := c.reportCommand(ctx, &t); ok {
-			summary = r.taskSummary
+		summary, err := c.summarizeCommand(ctx, &t)
+		if err != nil {
+			return taskList{}, err
 		}
-		list.Tasks = append(list.Tasks, summary)
+		row := taskRow{taskSummary: summary, Sweep: t.Job, Workspace: t.Workspace}
+		row.Item, _ = firstBytes(t.ArrayLine, maxItemTextBytes)
+		list.Tasks = append(list.Tasks, row)
 	}
 	return list, nil
 }
@@ -296,6 +338,17 @@ type outputArgs struct {
 func (c *call) readOutput(ctx context.Context, a outputArgs) (page, error) {
 	if isSweep(a.TaskID) {
 		return page{}, fmt.Errorf("%s is a sweep: give the task_id of one of its items, which get_task lists", a.TaskID)
+	}
+	if err := c.host.Barrier(ctx); err != nil {
+		return page{}, &problem.From(err).Problem
+	}
+	command, err := c.findCommand(ctx, a.TaskID)
+	if err != nil {
+		return page{}, err
+	}
+	if command.readable {
+		c.noteRead(ctx, command)
+		return c.readCommandOutput(a, command)
 	}
 	if a.File != "" {
 		return c.readOutputFile(ctx, a)

@@ -51,13 +51,16 @@ func (c *call) runInWorkspace(ctx context.Context, a runArgs, p plan) (taskRepor
 	}
 	process, err := c.startCommand(ctx, a.commandArgs, p, timeout)
 	if err != nil {
+		err = c.explainUnstarted(ctx, p.Name, err)
 		c.discard(ctx, p.Name)
 		return taskReport{}, err
 	}
 	r := c.awaitProcess(waiting, p.Name, process)
 	r.Name = a.Name
-	c.failed = r.State == "failed"
-	hasMore := r.State == "running" || len(a.Outputs) > 0
+	c.failed = r.State == "failed" || r.State == "cancelled"
+	w, exists := c.host.State.Workspace(request.Caller.Namespace + "/" + p.Name)
+	// A deletion would cancel a command whose result is not recorded yet.
+	hasMore := exists && (r.State == "running" || len(a.Outputs) > 0 || w.Command.Pending())
 	if !hasMore || ctx.Err() != nil {
 		c.discard(ctx, p.Name)
 		return r, ctx.Err()
@@ -143,10 +146,22 @@ func (c *call) awaitProcess(ctx context.Context, workspace string, p *client.Pro
 	var stdout, stderr tail
 	// An error would hide the process, and invite running the command twice.
 	result, err := c.AttachProcess(ctx, workspace, p.ID, client.AttachOptions{Stdout: &stdout, Stderr: &stderr})
+	past := fsm.Running
+	if result == nil && ctx.Err() != nil {
+		past = fsm.Queued
+	}
+	// What this call says, the other tools must say too. So new a record cannot fail to be read.
+	command, _ := c.awaitCommand(context.WithoutCancel(ctx), c.commandTask(ctx, workspace), past, recordWait)
 	kept := c.keptResult(ctx, workspace)
-	onlyKept := err != nil && kept != nil // the workspace has stopped since
-	if onlyKept {
+	recorded := command.readable && command.State.Terminal()
+	if recorded {
+		kept = &command.Result
+	}
+	onlyKept := err != nil && kept != nil && len(kept.Output) > 0 // the workspace has stopped since
+	if err != nil && kept != nil {
 		result, err = execResult(kept), nil
+	}
+	if onlyKept {
 		stdout, stderr = keptOutput(kept), tail{}
 	}
 	r.Stdout, r.Stderr = string(stdout.data), string(stderr.data)
@@ -157,6 +172,9 @@ func (c *call) awaitProcess(ctx context.Context, workspace string, p *client.Pro
 		return r
 	}
 	r.setResult(result, failedByStop(result))
+	if recorded {
+		r.setCommand(command)
+	}
 	r.Hints = commandHints(result, p.Command)
 	if onlyKept {
 		r.hint("Its stdout includes its stderr.")
@@ -194,6 +212,9 @@ func (c *call) keptProcess(ctx context.Context, a processArgs) (processReport, b
 	if c.host.Barrier(ctx) != nil {
 		return processReport{}, false // the attempt to attach says why
 	}
+	if r, ok := c.recordedProcess(ctx, a, 0); ok {
+		return r, true
+	}
 	kept := c.keptResult(ctx, a.Workspace)
 	if kept == nil || kept.Process != a.Process {
 		return processReport{}, false
@@ -209,8 +230,8 @@ func keptOutput(kept *fsm.CommandResult) tail {
 	return tail{data: bytes.ToValidUTF8(kept.Output, []byte("\uFFFD")), truncated: kept.Truncated}
 }
 
-// reportCommand describes the task of such a workspace by its command, once that has ended.
-func (c *call) reportCommand(ctx context.Context, t *client.Task) (r taskReport, ok bool) {
+// reportUnrecorded is reportCommand for a workspace from before fsm.CommandRecordLevel.
+func (c *call) reportUnrecorded(ctx context.Context, t *client.Task) (r taskReport, ok bool) {
 	if c.commandWasLost(ctx, t) {
 		r.TaskID, r.Name = t.ID, t.Name
 		r.Workspace = t.Workspace

@@ -85,7 +85,7 @@ func TestSchemasSuitModelAPIs(t *testing.T) {
 
 // Every conversation pays for the list.
 func TestToolListStaysSmall(t *testing.T) {
-	const maxBytes = 36_000
+	const maxBytes = 38_000
 	list, err := json.Marshal(listTools(t))
 	if err != nil || len(list) > maxBytes {
 		t.Errorf("the tools take %d bytes, want at most %d: %v", len(list), maxBytes, err)

@@ -20,7 +20,8 @@ func (s *Server) addWorkspaceTools() {
 		`Example: {"workspace": "dev", "command": ["sh", "-c", "ls -l"]}. Files persist between commands; cd and variables do not. ` +
 		`For long output, redirect it to a file and page through that with workspace_read_file. ` +
 		`Start a server, or work that takes minutes, with workspace_start_process.`, runsCode}, (*call).execWorkspace)
-	addTool(s, tool{"workspace_write_files", "write-workspace-file", "Create or replace files in a workspace. A replaced file keeps its permissions.", destroys}, (*call).writeFiles)
+	addTool(s, tool{"workspace_write_files", "write-workspace-file", "Create or replace files in a workspace. A replaced file keeps its permissions. " +
+		"With outputs_of instead of files, copy the outputs of a task into directory, or those of all successful items of a sweep into directory/INDEX-ITEM/.", destroys}, (*call).writeFiles)
 	addTool(s, tool{"workspace_edit_file", "write-workspace-file", "Replace exact text in a file of a workspace. " +
 		"Nothing changes unless old_text occurs exactly once, or replace_all is set.", mcp.ToolAnnotations{OpenWorldHint: new(false)}}, s.editFile)
 	addTool(s, tool{"workspace_read_file", "read-workspace-file", "Read a page of a file in a workspace, or look at a PNG, JPEG, GIF or WebP image.", reads}, (*call).readFile)
@@ -55,14 +56,19 @@ func summarizeWorkspace(w *client.Workspace) workspaceSummary {
 
 type writeArgs struct {
 	workspaceArgs
-	Files []file `json:"files" jsonschema:"Up to 100"`
+	Files []file `json:"files,omitempty" jsonschema:"Up to 100"`
+	collectArgs
 }
 
 type writeReport struct {
 	Written int `json:"files_written"`
+	collectReport
 }
 
 func (c *call) writeFiles(ctx context.Context, a writeArgs) (writeReport, error) {
+	if err := a.check(); err != nil {
+		return writeReport{}, err
+	}
 	if len(a.Files) > maxWrites {
 		return writeReport{}, fmt.Errorf("too many files: %d (max %d)", len(a.Files), maxWrites)
 	}
@@ -70,11 +76,14 @@ func (c *call) writeFiles(ctx context.Context, a writeArgs) (writeReport, error)
 	if err != nil {
 		return writeReport{}, err
 	}
+	if a.OutputsOf != "" {
+		return c.collect(ctx, a, dir)
+	}
 	files, err := decodeFiles(dir, a.Files)
 	if err != nil {
 		return writeReport{}, err
 	}
-	return writeReport{len(files)}, c.write(ctx, a.Workspace, files)
+	return writeReport{Written: len(files)}, c.write(ctx, a.Workspace, files)
 }
 
 type readArgs struct {

@@ -52,25 +52,36 @@ func (m *Manager) findSource(c *pipeline.Caller, from string) source {
 	return slices.MinFunc(found, func(a, b source) int { return cmp.Compare(a.createdAt, b.createdAt) })
 }
 
-// UseSource is UseTemplate for the From of a workspace called name. The notice says what it does not inherit.
-func (m *Manager) UseSource(ctx context.Context, c *pipeline.Caller, name, from string, change func(*client.WorkspaceRequest) error) (_ client.WorkspaceRequest, notice string, err error) {
+// UseSource is UseTemplate for the From of a workspace called name. It leaves out the
+// volumes that the source writes, and returns those that change has not replaced. The notice says what else it lacks.
+func (m *Manager) UseSource(ctx context.Context, c *pipeline.Caller, name, from string, change func(*client.WorkspaceRequest) error) (_ client.WorkspaceRequest, omitted []string, notice string, err error) {
 	t := resolvedTemplate{WorkspaceRequest: client.WorkspaceRequest{From: from, Spec: &client.TaskSpec{}}}
 	if err := m.Refresh(ctx); err != nil {
-		return t.WorkspaceRequest, "", &problem.From(err).Problem
+		return t.WorkspaceRequest, nil, "", &problem.From(err).Problem
 	}
 	s := m.findSource(c, from)
 	if s.spec == nil || m.Host.Pipeline.Check(c, ReadAction, s.resource) != nil { // Create judges access to the files
 		notice = "it has only the files of its source, whose image, limits and grants are not known: to keep those, start from a workspace's name or a template"
 	} else {
-		notice = s.passOn(&t.WorkspaceRequest, c.Principal, name == from)
+		notice = s.passOn(&t.WorkspaceRequest, c.Principal)
 		m.attributeImage(c, &t, s)
 	}
+	inherited := t.Spec.Volumes
+	if name != from {
+		t.Spec.Volumes = slices.DeleteFunc(slices.Clone(inherited), func(v client.VolumeMount) bool { return v.Mode == client.VolumeReadWrite })
+	}
 	err = m.customize(ctx, c, from, &t, change)
-	return t.WorkspaceRequest, notice, err
+	for _, old := range inherited {
+		mounted := slices.ContainsFunc(t.Spec.Volumes, func(v client.VolumeMount) bool { return v.Name == old.Name || v.Target == old.Target })
+		if !mounted {
+			omitted = append(omitted, old.Name)
+		}
+	}
+	return t.WorkspaceRequest, omitted, notice, err
 }
 
 // passOn gives a request the source's spec.
-func (s source) passOn(req *client.WorkspaceRequest, caller string, restarts bool) (notice string) {
+func (s source) passOn(req *client.WorkspaceRequest, caller string) (notice string) {
 	req.Spec = reusableSpec(s.spec)
 	req.Spec.Inputs = taskspec.Show(s.spec).Inputs
 	req.IdleTimeout = client.Duration(s.spec.IdleTimeout)
@@ -83,15 +94,6 @@ func (s source) passOn(req *client.WorkspaceRequest, caller string, restarts boo
 			req.Spec.Secrets = append(req.Spec.Secrets, client.Secret{Name: secret.Name, ValueBase64: secret.Value})
 		} else {
 			notice = workcopy.JoinNotices(notice, "it does not inherit the inline secret "+secret.Name)
-		}
-	}
-	mounts := req.Spec.Volumes
-	req.Spec.Volumes = nil
-	for _, mount := range mounts {
-		if restarts || mount.Mode != client.VolumeReadWrite {
-			req.Spec.Volumes = append(req.Spec.Volumes, mount)
-		} else {
-			notice = workcopy.JoinNotices(notice, "it does not inherit volume "+mount.Name+", which has one writer at a time")
 		}
 	}
 	return notice

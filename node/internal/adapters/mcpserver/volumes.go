@@ -1,0 +1,102 @@
+package mcpserver
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/lib/display"
+)
+
+// This file tells an agent what volumes do to a sweep's results.
+
+const (
+	// omittedVolumeLabel, followed by a name, marks a task that lacks a volume of the workspace that it started from.
+	omittedVolumeLabel = "holdfast.omitted-volume."
+
+	collectAdvice = "keep results in /work, name them in outputs, and collect them with workspace_write_files and outputs_of"
+)
+
+func checkSweepVolumes(mounts []client.VolumeMount) error {
+	for _, v := range mounts {
+		if v.Mode == client.VolumeReadWrite {
+			return fmt.Errorf("nothing was run, because volume %s is rw, which allows one writer at a time: give %[1]s:%s:ro in volumes, %s", v.Name, v.Target, collectAdvice)
+		}
+	}
+	return nil
+}
+
+func labelOmittedVolumes(spec *client.TaskSpec, names []string) {
+	for _, name := range names {
+		if spec.Labels == nil {
+			spec.Labels = map[string]string{}
+		}
+		spec.Labels[omittedVolumeLabel+name] = "true"
+	}
+}
+
+func omittedVolumeNotes(labels map[string]string) (notes []string) {
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		if name, ok := strings.CutPrefix(key, omittedVolumeLabel); ok {
+			notes = append(notes, fmt.Sprintf("it does not inherit volume %s, which has one writer at a time, so that directory is empty and nothing written there "+
+				"reaches the volume: to read it, give %[1]s:PATH:ro in volumes", name))
+		}
+	}
+	return notes
+}
+
+// volumeNotes says which volumes a sweep's items lacked, and where they have replaced each other's files.
+func (c *call) volumeNotes(ctx context.Context, sweep string) (notes []string) {
+	id, _ := fsm.ParseJobID(sweep) // the API has returned it
+	job, _ := fsm.Jobs.Get(c.host.State, id.Key())
+	for i := range job.Plan.Steps {
+		shape := job.Plan.Steps[i].Template().Shape
+		notes = append(notes, omittedVolumeNotes(display.Labels(shape.Labels))...)
+		hasCache := slices.ContainsFunc(shape.Volumes, func(v fsm.VolumeMount) bool { return v.Mode == fsm.VolumeCache })
+		if hasCache && job.Plan.Steps[i].Size() <= maxItems { // a larger job is no sweep
+			notes = append(notes, c.cacheNotes(ctx, fsm.StepRef{Job: id, Step: i})...)
+		}
+	}
+	return notes
+}
+
+func (c *call) cacheNotes(ctx context.Context, step fsm.StepRef) (notes []string) {
+	uses := map[string][]fsm.VolumeUse{}
+	for _, item := range fsm.JobTasks(c.host.State.View(), step, 0) {
+		t, err := c.findTask(ctx, item.ID)
+		if err != nil {
+			return []string{"items may have replaced each other's versions of a cache; their records cannot be read now"}
+		}
+		if t.TaskView == nil || t.Result == nil {
+			continue
+		}
+		for _, use := range t.Result.Volumes {
+			uses[use.Name] = append(uses[use.Name], use)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(uses)) {
+		if n := countReplaced(uses[name]); n > 0 {
+			notes = append(notes, fmt.Sprintf("items replaced each other's versions of volume %s, so it lacks the changes of %d of them. A cache is never merged: %s", name, n, collectAdvice))
+		}
+	}
+	return notes
+}
+
+// countReplaced counts the published versions from which the last one does not descend.
+func countReplaced(uses []fsm.VolumeUse) (replaced int) {
+	slices.SortFunc(uses, func(a, b fsm.VolumeUse) int { return cmp.Compare(b.Published, a.Published) })
+	var base uint64
+	for i, use := range uses {
+		if i > 0 && use.Published > base {
+			replaced++
+		} else {
+			base = use.Read
+		}
+	}
+	return replaced
+}
