@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"cmp"
+	"math"
+	"slices"
 	"time"
 )
 
@@ -87,10 +89,47 @@ func (s *State) ReadySince(id TaskID) (unixNano int64, ok bool) {
 func (s *State) HalfQueueTimeoutAt(id TaskID) (unixNano int64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if t := s.m.tasks.get(id); t != nil && t.ready && t.queueTimeout() > 0 {
-		return t.dueAt - t.waited + int64(t.queueTimeout()/2), true
+	if t := s.m.tasks.get(id); t != nil && t.ready {
+		return t.halfQueueTimeoutAt()
 	}
 	return 0, false
+}
+
+func (t *task) halfQueueTimeoutAt() (unixNano int64, ok bool) {
+	if limit := t.queueTimeout(); limit > 0 {
+		return t.dueAt - t.waited + int64(limit/2), true
+	}
+	return 0, false
+}
+
+// UrgentBehind returns, by ID, at most limit of the tasks behind a ready one in its line that have used half
+// of their queue timeouts. If it returns none, next is when one will have, or math.MaxInt64. It may visit the whole line.
+func (s *State) UrgentBehind(id TaskID, now int64, limit int) (urgent []QueuedTask, next int64) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	next = math.MaxInt64
+	first := s.m.tasks.get(id)
+	if first == nil || !first.ready {
+		return nil, next
+	}
+	visit := func(t *task) {
+		switch half, has := t.halfQueueTimeoutAt(); {
+		case !has || t.id <= id:
+		case half <= now:
+			urgent = append(urgent, QueuedTask{ID: t.id, NextAttempt: t.attempt + 1})
+		default:
+			next = min(next, half)
+		}
+	}
+	line := first.shape.class.byOwner[first.owner]
+	for i := 0; i < line.back.Len() && len(urgent) < limit; i++ {
+		visit((*task)(line.back.Items[i]))
+	}
+	for t := line.fresh.head; t != nil && len(urgent) < limit; t = t.next {
+		visit(t)
+	}
+	slices.SortFunc(urgent, func(a, b QueuedTask) int { return cmp.Compare(a.ID, b.ID) })
+	return urgent, next
 }
 
 // Content is an image or input that a node caches when it runs a task.

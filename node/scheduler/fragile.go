@@ -9,7 +9,7 @@ import (
 )
 
 // A node stops workspaces that hold memory which an ordinary task has reserved. A workspace is
-// fragile if that would cost it its processes. A task leaves those their memory for a limited
+// fragile if that would cost it its processes, or what they left. A task leaves those their memory for a limited
 // time, provided that it will fit somewhere once other tasks end.
 
 const (
@@ -22,10 +22,15 @@ const (
 	// measureWait bounds how long a task waits for a measurement, which normally comes each second.
 	measureWait    = 5 * time.Second
 	measureRecheck = 200 * time.Millisecond
+	// searchPause is the time between two searches of a line in vain, for each of its tasks.
+	searchPause = time.Microsecond
 )
 
 // deferral is a time in which the tasks of a class have waited for fragile workspaces.
-type deferral struct{ since, last int64 }
+type deferral struct {
+	since, last int64
+	searchAt    int64 // see listUrgent
+}
 
 // takesFromWorkspaces reports whether a node would stop workspaces for a task's reservation.
 func takesFromWorkspaces(shape *fsm.Shape) bool { return !shape.Preemptible && !shape.IsWorkspace() }
@@ -95,13 +100,41 @@ func (p *planner) deferTasks(class *pending, on *worker) (count int) {
 		}
 		if !class.deferred {
 			class.deferred = true
-			p.past.deferrals[class.shape] = deferral{d.since, p.now}
+			d.last = p.now
+			p.past.deferrals[class.shape] = d
 			p.workspaceWaits = append(p.workspaceWaits, Reservation{Task: task.ID, Node: on.ID, SparesUntil: until})
 		}
 		p.validFor = min(p.validFor, memoryRecheck, time.Duration(until-p.now))
 		count++
 	}
+	if count == len(class.tasks) && class.unlisted > 0 {
+		p.listUrgent(class)
+	}
 	return count
+}
+
+// listUrgent adds to a deferred class the tasks beyond the view that can wait no longer.
+func (p *planner) listUrgent(class *pending) {
+	d := p.past.deferrals[class.shape]
+	if p.now < d.searchAt {
+		p.validFor = min(p.validFor, time.Duration(d.searchAt-p.now))
+		return
+	}
+	urgent, next := p.past.state.UrgentBehind(class.tasks[len(class.tasks)-1].ID, p.now, p.bounds.Tasks)
+	if len(urgent) == 0 {
+		d.searchAt = p.now + int64(class.unlisted)*int64(searchPause)
+		p.past.deferrals[class.shape] = d
+		p.validFor = min(p.validFor, time.Duration(next-p.now))
+	}
+	class.tasks = slices.Concat(class.tasks, urgent)
+	class.unlisted = 0
+}
+
+// isUrgent reports whether a class's next task has used half of its queue timeout. A deferred task
+// reserves nothing against it.
+func (p *planner) isUrgent(class *pending) bool {
+	half, has := p.past.state.HalfQueueTimeoutAt(class.tasks[0].ID)
+	return has && half <= p.now
 }
 
 func (p *planner) fitsSafelyWhenIdle(shape *fsm.Shape) bool {

@@ -24,6 +24,7 @@ type details interface {
 	Task(fsm.TaskID) (*fsm.TaskView, bool)
 	ReadySince(fsm.TaskID) (int64, bool)
 	HalfQueueTimeoutAt(fsm.TaskID) (int64, bool)
+	UrgentBehind(id fsm.TaskID, now int64, limit int) ([]fsm.QueuedTask, int64)
 	HoldingsOn(fsm.NodeID) []fsm.Holding
 	HoldingsIn(namespace string) []fsm.Holding
 	CPULimit(fsm.TaskID) int64

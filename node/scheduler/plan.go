@@ -300,6 +300,7 @@ type pending struct {
 	passes  bool // its next task goes before its user's others: see letPass
 
 	deferred bool // it waits for fragile workspaces
+	unlisted int  // its tasks that the view has left out, until listUrgent
 
 	precedence fsm.Precedence // unless it borrows
 	losses     map[int]loss   // by worker

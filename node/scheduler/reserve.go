@@ -61,7 +61,8 @@ func (p *planner) block(w *waiter) {
 	t := w.user.tenant
 	if before := p.past.claims[w.task]; before.reserved {
 		p.past.claims[w.task] = claim{}
-		renewed := p.mayReserve(w) && p.renew(w, before.node)
+		// A deferred task reserves anew in each plan, so that an urgent one can pass.
+		renewed := !w.deferred && p.mayReserve(w) && p.renew(w, before.node)
 		if renewed {
 			return
 		}
@@ -143,6 +144,9 @@ func (p *planner) defendQuota(against *pending) (reserved bool) {
 // turn, but its user may since have got enough to fall behind.
 func (p *planner) overtakes(class *pending, w *waiter) bool {
 	p.checks++
+	if w.deferred && p.isUrgent(class) {
+		return false
+	}
 	return !w.viewpoint.preempts(p.viewpoint) && p.mayReserve(w) && w.Compare(class.turn()) < 0
 }
 

@@ -139,7 +139,7 @@ type options struct {
 	duration, backoff, queueTimeout           time.Duration
 	preemptible, workspace, spread, ephemeral bool
 	borrow, reclaim, defaultReserve, pack     bool
-	fragile, idle, sleeps, once               bool // see measure
+	fragile, idle, sleeps, once, silent       bool // see measure
 	unnoticed                                 bool // the loop sees the submission only with the next report
 }
 
@@ -167,7 +167,7 @@ func (s *transcript) parse(args []string) (o options, rest []string) {
 	for name, value := range map[string]*bool{
 		"preemptible": &o.preemptible, "workspace": &o.workspace, "spread": &o.spread, "ephemeral": &o.ephemeral,
 		"borrow": &o.borrow, "reclaim": &o.reclaim, "default-reserve": &o.defaultReserve, "pack": &o.pack, "unnoticed": &o.unnoticed,
-		"fragile": &o.fragile, "idle": &o.idle, "sleeps": &o.sleeps, "once": &o.once,
+		"fragile": &o.fragile, "idle": &o.idle, "sleeps": &o.sleeps, "once": &o.once, "silent": &o.silent,
 	} {
 		f.BoolVar(value, name, false, "")
 	}
@@ -269,6 +269,9 @@ func (s *transcript) measure(task *run, o options) {
 	}
 	if o.once {
 		r.MeasuredAt = time.Now().UnixNano()
+	}
+	if o.silent {
+		r.MeasuredAt = 0
 	}
 	if o.sleeps {
 		r.StopCost = 1

@@ -64,7 +64,7 @@ func (p *planner) addUsers(view fsm.PlanView) {
 				claims[c.Tasks[0].ID] = claim
 				u.claims++
 			}
-			all = append(all, pending{shape: c.Shape, tasks: c.Tasks, user: u, holds: holds})
+			all = append(all, pending{shape: c.Shape, tasks: c.Tasks, user: u, holds: holds, unlisted: c.Ready - len(c.Tasks)})
 			u.add(&all[len(all)-1], p.bounds.Classes)
 		}
 	}
