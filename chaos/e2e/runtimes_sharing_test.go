@@ -94,7 +94,7 @@ func (s *sharedNodes) createOn(node int, name, runtime string) {
 func (s *sharedNodes) grow(workspace, tag string) {
 	s.Helper()
 	script := "dd if=/dev/zero bs=40M count=1 | { head -c 1 >" + tag + "; exec sleep 3600; }"
-	s.holdfast("workspace", "exec", workspace, "--detach", "--", "sh", "-c", script)
+	s.holdfast("workspace", "exec", workspace, "--detach", "--tag", tag, "--", "sh", "-c", script)
 	s.sh(workspace, "until [ -s "+tag+" ]; do usleep 50000; done", "")
 }
 
@@ -143,7 +143,9 @@ func shareNodes(s *sharedNodes, runtime string) {
 		if runtime == "gvisor" {
 			s.grow(name, "second")
 		}
-		s.sh(name, "pidof dd | wc -w; killall sleep", "2\n")
+		s.sh(name, "pidof dd | wc -w", "2\n")
+		s.holdfast("workspace", "kill", name, "first")
+		s.holdfast("workspace", "kill", name, "second")
 	}
 
 	s.Log("an idle workspace makes way for a job of the whole server")
@@ -155,4 +157,27 @@ func shareNodes(s *sharedNodes, runtime string) {
 	if out := s.holdfast("events", "--type", "workspace.processes_lost"); strings.Contains(out, "processes_lost") {
 		s.Error(out)
 	}
+}
+
+func TestRuntimesKeepLeftoversBesideTasks(t *testing.T) {
+	suite.Mark(t, suite.Full)
+	s := startSharedNodes(t)
+	s.holdfast("nodes", "cordon", s.cluster.Nodes[1].ID)
+	for _, name := range []string{"tmp", "shm", "result", "empty"} {
+		s.holdfast("workspace", "create", name, "--runtime", "native", "--image", "box:1", "--memory", "64MiB")
+	}
+	s.sh("tmp", "echo kept >/tmp/file", "")
+	s.sh("shm", "echo kept >/dev/shm/file", "")
+	s.holdfast("workspace", "exec", "result", "--detach", "--tag", "build", "--", "echo", "built")
+	s.sh("empty", "sleep 2", "") // it is the last to become idle
+
+	s.Log("a job that needs the place of one workspace gets that of the empty one")
+	s.sbatch("--wait", "--mem", "1000M", "--wrap", "true")
+	s.contains(s.holdfast("workspace", "get", "empty"), "to free its node's memory")
+	s.sh("tmp", "cat /tmp/file; rm /tmp/file", "kept\n")
+	s.sh("shm", "cat /dev/shm/file; rm /dev/shm/file", "kept\n")
+	s.contains(s.holdfast("workspace", "attach", "result", "build"), "built\n")
+
+	s.Log("now the others make way too")
+	s.sbatch("--wait", "-c", "4", "--wrap", "true")
 }

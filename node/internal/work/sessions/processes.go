@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -28,6 +29,8 @@ type process struct {
 	done    chan struct{} // closed when the next two are set
 	result  client.ExecResult
 	endedAt time.Time
+
+	collected atomic.Bool // somebody has read to its result, or has killed it
 
 	// Guarded by processTable.mu.
 	recordBytes int64
@@ -92,6 +95,7 @@ func (in *target) startProcess(ctx context.Context, req Request) (client.Process
 	}()
 	if p.info.PID == 0 {
 		<-p.done // it could not be executed
+		p.collected.Store(true)
 	}
 	return p.describe(), nil
 }
@@ -122,8 +126,12 @@ func (in *target) controlProcess(ctx context.Context, req Request) (client.Proce
 	case req.Op == OpInput:
 		err = p.input(ctx, *cmp.Or(req.Input, &client.ExecInput{}))
 	case req.Op == OpSignal && req.Signal != "":
+		if req.Signal == "SIGKILL" {
+			p.collected.Store(true)
+		}
 		p.handle.Signal(unix.SignalNum(req.Signal))
 	case req.Op == OpSignal:
+		p.collected.Store(true)
 		p.handle.Terminate()
 		p.output.release()
 		select {
@@ -207,5 +215,10 @@ func (in *target) attach(ctx context.Context, req Request, w io.Writer) error {
 	if err := p.output.read(ctx, req.Offset, req.Follow, func(out client.ProcessOutput) error { return lines.Encode(out) }); err != nil {
 		return err
 	}
-	return lines.Encode(client.ProcessOutput{End: true, Result: p.describe().Result})
+	result := p.describe().Result
+	err = lines.Encode(client.ProcessOutput{End: true, Result: result})
+	if err == nil && result != nil {
+		p.collected.Store(true)
+	}
+	return err
 }

@@ -62,6 +62,15 @@ func (t *processTable) list() client.ProcessList {
 	return list
 }
 
+// hasUncollected also counts a result during its resultLife.
+func (t *processTable) hasUncollected() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(t.all, func(p *process) bool {
+		return !p.collected.Load() || p.keepsResult && time.Now().Before(p.resultUntil)
+	})
+}
+
 // find returns the newest process with the ID or else the tag, or else the PID.
 func (t *processTable) find(name string) (*process, error) {
 	t.mu.Lock()

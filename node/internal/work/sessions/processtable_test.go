@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -152,4 +153,28 @@ func TestResultOutlastsItsProcess(t *testing.T) {
 			t.Error("the result does not expire")
 		}
 	})
+}
+
+func TestResultCountsUntilCollected(t *testing.T) {
+	for _, promised := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			table := newProcessTable(share.NewPool("bytes", 4<<20), "lab")
+			defer table.close()
+			p := started(t, table, "p")
+			p.keepsResult = promised
+			read := func(when string, want bool) {
+				if err := (&target{resources: &resources{processes: table}}).attach(t.Context(), Request{Process: "p"}, io.Discard); err != nil {
+					t.Fatal(err)
+				}
+				if got := table.hasUncollected(); got != want {
+					t.Errorf("read %s, with a promised result %v: uncollected is %v", when, promised, got)
+				}
+			}
+			read("while it runs", true)
+			table.finish(p, client.ExecResult{}, time.Now())
+			read("after its end", promised)
+			time.Sleep(resultLife)
+			read("much later", false)
+		})
+	}
 }

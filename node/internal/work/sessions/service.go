@@ -188,6 +188,14 @@ func (s *Service) ReservedMemory() (bytes int64) {
 	return bytes
 }
 
+// HasUnreadResults reports whether a native workspace has a background process whose result nobody has read.
+func (s *Service) HasUnreadResults(ref attempt.Ref) bool {
+	s.mu.Lock()
+	t := s.targets[ref]
+	s.mu.Unlock()
+	return t != nil && t.processes.hasUncollected()
+}
+
 // Preemptible returns the preemptible attempts whose commands run, with the times of their starts.
 func (s *Service) Preemptible() map[*attempt.Attempt]time.Time {
 	s.mu.Lock()

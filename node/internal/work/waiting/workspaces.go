@@ -15,7 +15,7 @@ import (
 
 // forWorkspaces returns nil unless the scheduler holds a task, or one like it, back for workspaces.
 func forWorkspaces(state *fsm.State, task *fsm.TaskView, all []scheduler.Reservation) *client.WaitReason {
-	const spares = "it waits for other tasks to end, because workspaces on node %s would lose their processes to its memory"
+	const spares = "it waits for other tasks to end, because workspaces on node %s would lose their processes or temporary data to its memory"
 	var why *client.WaitReason
 	for _, r := range all {
 		if !r.Displaces && r.SparesUntil == 0 {

@@ -18,7 +18,7 @@ func TestWaitNamesTheWorkspacesThatATaskSpares(t *testing.T) {
 		{Task: 2, Displaces: true}:  "",
 		{Task: 4, SparesUntil: 1e9}: "",
 		{Task: 3, Displaces: true}:  "gone to sleep",
-		{Task: 2, SparesUntil: 1e9}: "on node n1 would lose their processes to its memory",
+		{Task: 2, SparesUntil: 1e9}: "on node n1 would lose their processes or temporary data to its memory",
 		{Task: 3, SparesUntil: 1e9}: "until 1970-01-01T00:00:01Z",
 	} {
 		r.Node = statetest.NodeID

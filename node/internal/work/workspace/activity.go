@@ -32,6 +32,8 @@ type activity struct {
 	grewAt       time.Time // when its memory last did
 	processesAt  time.Time // when it last had processes besides its own
 	cpuMillis    float64   // a moving average
+
+	usesScratch, unreadResults bool // see hasLeftovers
 }
 
 // lateReporter is a sandbox that may report a process after the session that started it has ended.
@@ -105,7 +107,9 @@ func (a *activity) busy(load sandbox.Load, now time.Time) bool {
 // observe looks at what the processes have done. A workspace without any costs nothing.
 func (in *instance) observe(now time.Time) {
 	s := in.service
+	unread := in.hasUnreadResults()
 	s.mu.Lock()
+	in.unreadResults = unread
 	awake := in.awake
 	wasWriting := in.writers > 0
 	usedAt := in.usedAt
@@ -115,6 +119,7 @@ func (in *instance) observe(now time.Time) {
 	}
 	load := in.sandbox.Load()
 	usesShm := in.tracksStake && in.usesSharedMemory(load)
+	usesScratch := in.hasScratchFiles(load)
 	onDevice := in.worksOnDevice(now.Sub(usedAt))
 
 	s.mu.Lock()
@@ -148,6 +153,7 @@ func (in *instance) observe(now time.Time) {
 		in.processesAt = now
 	}
 	in.stake.usesShm = usesShm
+	in.usesScratch = usesScratch
 	in.observedAt = now
 }
 

@@ -108,7 +108,7 @@ func (in *instance) saveBeforeEnding(cause lifecycle.Cause) error {
 	in.observe(time.Now()) // requests have gone on during the save
 	in.service.mu.Lock()
 	defer in.service.mu.Unlock()
-	if cause == lifecycle.Sleep && in.life.Ending.FilesOnly && (in.hasProcesses() || in.stake.usesShm) {
+	if cause == lifecycle.Sleep && in.life.Ending.FilesOnly && (in.hasProcesses() || in.hasLeftovers()) {
 		return lifecycle.ErrInUse
 	}
 	commandEnded := in.Spec.OneCommand && in.life.Ending.FilesOnly                               // it does not wait for the idle timeout

@@ -45,7 +45,7 @@ func (in *instance) pressure() pressure.Workspace {
 		w.Resumable = in.atLevel(fsm.SuspendLevel)
 		w.UsedAt = in.usedAt
 		w.ProcessesAt = in.processesAt
-		w.SharesMemory = in.stake.usesShm
+		w.Leftovers = in.hasLeftovers()
 	}
 	return w
 }

@@ -17,10 +17,10 @@ func (w Workspace) failedToEnd() bool {
 // holdsOnlyFiles is false in the short gap between two commands.
 func (w Workspace) holdsOnlyFiles(now time.Time) bool {
 	unused := w.Sessions == 0 && min(now.Sub(w.UsedAt), now.Sub(w.ProcessesAt)) >= IdleBeforeSleep
-	return unused && w.Work == Nothing && !w.SharesMemory
+	return unused && w.Work == Nothing && !w.Leftovers
 }
 
-// Fragile reports whether stopping a running workspace would cost it its processes, or would fail.
+// Fragile reports whether stopping a running workspace would cost it its processes or Leftovers, or would fail.
 func (w Workspace) Fragile(now time.Time) bool {
 	switch {
 	case w.Closed():

@@ -22,7 +22,7 @@ func TestDisplacementCostsNoProcesses(t *testing.T) {
 		"a session":              {change: func(w *Workspace) { w.Sessions = 1 }, fragile: true},
 		"between two commands":   {change: func(w *Workspace) { w.UsedAt = now }, fragile: true},
 		"a result to collect":    {change: func(w *Workspace) { w.ProcessesAt = now }, fragile: true},
-		"shared memory":          {change: func(w *Workspace) { w.SharesMemory = true }, fragile: true},
+		"leftovers":              {change: func(w *Workspace) { w.Leftovers = true }, fragile: true},
 		"stopping":               {change: func(w *Workspace) { w.Work, w.State = Processes, lifecycle.Stopping }},
 		"a busy guest":           {guest: true, change: func(w *Workspace) { w.Work, w.Sessions = InCall, 1 }, want: SleepsBetweenCalls},
 		"a new guest":            {guest: true, change: func(w *Workspace) { w.Since = now }},

@@ -46,8 +46,8 @@ type Workspace struct {
 	UsedAt     time.Time
 	SleepAfter time.Time // set when a sleep has failed
 
-	ProcessesAt  time.Time // when it was last seen to have any
-	SharesMemory bool      // it has data in /dev/shm
+	ProcessesAt time.Time // when it was last seen to have any
+	Leftovers   bool      // it has files that no save takes, or results that nobody has read
 }
 
 func (w Workspace) canSleep(now time.Time) bool {
