@@ -131,6 +131,9 @@ func (s *sequence) submit() {
 		case s.oneIn(2):
 			n.second, index = true, "_2"
 		}
+		if n.kind == "after" && n.job.elements > 1 && n.job.lines == 0 {
+			n.kind = "afterany" // the manual lists what Slurm does if such an array is cancelled
+		}
 		j.needs, list = append(j.needs, n), append(list, fmt.Sprintf("%s:${id[%d]}%s", n.kind, earlier, index))
 	}
 	if j.singleton {
@@ -160,7 +163,7 @@ func (s *sequence) act(j *sequenceJob) {
 		if choice == 1 && j.state == sequenceRuns && j.elements == 1 {
 			s.say(": >again.%d", j.number)
 		} else {
-			s.say("rm -f end.%d; scontrol requeue ${id[%[1]d]}", j.number)
+			s.say("requeue %d", j.number)
 		}
 		j.state, j.stopped = sequenceRuns, false
 		s.awaitLine(j)

@@ -30,6 +30,8 @@ has_reason() { reason=$(squeue -h -j "${id[$1]}" -o %r) && [ "$reason" = "$2" ];
 
 # submit JOB EXIT_CODE KIND OPTION...
 submit() { id[$1]=$(sbatch --parsable --mem=20 -o /dev/null "${@:4}" job.sh "$1" "$2" "$3") || exit; }
+# requeue leaves out the warnings of stale jobs, which Slurm does not give.
+requeue() { rm -f "end.$1" && scontrol requeue "${id[$1]}" 2>&1 | grep -v 'is stale'; }
 # logged JOB ELEMENTS LINES
 logged() { for ((element = 1; element <= $2; element++)); do await 0.1 has_lines "ran.$1.$element" "$3"; done; }
 ended() { read -rt 0.5 -u 9; await "${2-1}" has_reason "$1" ''; }
