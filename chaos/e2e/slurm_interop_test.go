@@ -235,6 +235,13 @@ func throughLeaderKill(t *testing.T, ctx context.Context, u *slurmUser, c *clust
 	<-ended
 }
 
+// loseJobsSoon spares a test the five minutes for which a Slurm job stays with a dead node.
+func loseJobsSoon(t *testing.T, ctx context.Context, c *cluster.Cluster) {
+	admin := cliUser{t, ctx, program, scratch(t)}
+	admin.login(c)
+	admin.run("namespace quota default --default-lost-after 10s")
+}
+
 func TestInteropSlurmSubmitit(t *testing.T) {
 	ctx := bounded(t)
 	u, c := userOfHoldfast(t, ctx, 3, 1, client.Partition{Name: "spare", Preemptible: true})
@@ -248,6 +255,7 @@ func TestInteropSlurmSubmitit(t *testing.T) {
 		t.Fatal("no Python in the PATH has submitit")
 	}
 	command(t, "cp", "-rL", filepath.Dir(packages[0]), filepath.Join(u.home, "packages"))
+	loseJobsSoon(t, ctx, c)
 	command(t, "install", "-m", "644", "testdata/slurm/use_submitit.py", u.home)
 	throughLeaderKill(t, ctx, u, c, "PYTHONPATH=~/packages python3 ~/use_submitit.py && grep -l 'Calling checkpoint method' logs/*_log.*")
 }
@@ -255,6 +263,7 @@ func TestInteropSlurmSubmitit(t *testing.T) {
 func TestInteropSlurmBatchtools(t *testing.T) {
 	ctx := bounded(t)
 	u, c := userOfHoldfast(t, ctx, 3, 1)
+	loseJobsSoon(t, ctx, c)
 	command(t, "install", "-m", "644", "testdata/slurm/use_batchtools.R", u.home)
 	throughLeaderKill(t, ctx, u, c, "Rscript ~/use_batchtools.R")
 }

@@ -185,9 +185,13 @@ func (s *sequence) canRequeue(j *sequenceJob) bool {
 	})
 }
 
-// hold leaves alone a job that the scheduler may cancel at any time.
+// hold leaves alone a job that the scheduler may cancel at any time, or that Slurm may no longer let its user release.
 func (s *sequence) hold(j *sequenceJob, held bool) {
-	if j.state == sequenceWaits && j.held != held && !j.killed {
+	hopeless := slices.ContainsFunc(j.needs, func(n sequenceNeed) bool {
+		_, failed := n.outcome()
+		return failed
+	})
+	if j.state == sequenceWaits && j.held != held && !j.killed && !hopeless {
 		j.held = held
 		s.say("scontrol %s ${id[%d]}", map[bool]string{true: "hold", false: "release"}[held], j.number)
 	}

@@ -26,7 +26,7 @@ await() {
   done
 }
 has_lines() { [ -e "$1" ] && mapfile lines <"$1" && ((${#lines[@]} >= $2)); }
-has_reason() { reason=$(squeue -h -j "${id[$1]}" -o %r) && [ "$reason" = "$2" ]; }
+has_reason() { reason=$(squeue -h -j "${id[$1]}" -o %r) && [ "${reason%%$'\n'*}" = "$2" ]; }
 
 # submit JOB EXIT_CODE KIND OPTION...
 submit() { id[$1]=$(sbatch --parsable --mem=20 -o /dev/null "${@:4}" job.sh "$1" "$2" "$3") || exit; }
