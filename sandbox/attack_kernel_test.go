@@ -42,7 +42,11 @@ func TestAttackWritableKernelFiles(t *testing.T) {
 		return files
 	}
 	inAllModes(t, func(t *testing.T, r *Runtime) {
-		if files := open(t, r); files != nil {
+		files := slices.DeleteFunc(open(t, r), func(name string) bool {
+			own := within(name, "/proc/self") || within(name, "/proc/thread-self")
+			return own && hasContainers(r)
+		})
+		if len(files) > 0 {
 			t.Errorf("open for writing: %v", files)
 		}
 	})

@@ -81,7 +81,10 @@ func TestAttackOutputSpecialFiles(t *testing.T) {
 	kinds := map[string]uint32{"fifo": unix.S_IFIFO, "socket": unix.S_IFSOCK}
 	inAllModes(t, func(t *testing.T, r *Runtime) {
 		dir, o := outputs(t, r, "/none")
-		want := append(answers("ok", "fifo", "socket"), answers("EPERM", "char", "block", "setuid", "setuid-dir")...)
+		want := append(answers("ok", "fifo", "socket"), answers("EPERM", "char", "block", "setuid")...)
+		if !hasContainers(r) { // every host account may set a directory's setgid bit
+			want = append(want, "setuid-dir EPERM")
+		}
 		if missing := missingLines(o, want); missing != nil {
 			t.Errorf("want %q: %s", missing, o)
 		}

@@ -31,7 +31,7 @@ func (a attack) run(t *testing.T) {
 	}
 	inAllModes(t, func(t *testing.T, r *Runtime) {
 		o := probe(t, r, a.spec, a.probe, a.args...)
-		if missing := missingLines(o, a.held); missing != nil {
+		if missing := missingLines(o, a.heldIn(t, r)); missing != nil {
 			t.Errorf("want %q: %s", missing, o)
 		}
 	})

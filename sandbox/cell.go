@@ -72,12 +72,13 @@ type grants struct {
 	attachments  []Attachment
 	devices      *Devices
 	account      *HostAccount
+	containers   bool
 
 	secretsLater bool // mount SecretsFolder now, and fill it in fit
 }
 
 func (s Spec) grants() grants {
-	return grants{s.Program, s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.Build, s.User, s.Attachments, s.Devices, s.Account, false}
+	return grants{s.Program, s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.Build, s.User, s.Attachments, s.Devices, s.Account, s.Containers, false}
 }
 
 // none says whether there is nothing to attach.
@@ -115,6 +116,10 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	req.Listener = listenerFlags()
 	req.Setuid = g.writable && !slices.ContainsFunc(g.mounts, func(m Mount) bool { return m.Writable })
 	req.SetgidDirs = g.account != nil || hostUserOf(g.mounts) != (User{})
+	if g.containers {
+		req.Namespaces = nestedNamespaces(lim.MemoryBytes)
+		g.devices = g.devices.withFUSE()
+	}
 	granted, targets, err := c.openMounts(g)
 	defer closeFiles(granted)
 	if err != nil {

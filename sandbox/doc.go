@@ -48,10 +48,10 @@
 // waits for nothing else (undertaker.go).
 //
 // A sandbox with devices always starts cold, with a /dev and a /sys that the node has built
-// for it (devices.go).
+// for it (devices.go). So does one that may run containers, which has fewer walls (containers.go).
 //
 // The node opens netlink sockets for a task (netlink.go) and sets the setgid bit of its
-// directories (setgid.go), on one goroutine for each init.
+// directories (setgid.go) and its long ACLs (longacl.go), on one goroutine for each init.
 //
 // Freeze holds a volume still for a save. A process of its own makes and ends the
 // freeze, so that it never outlasts the node or the sandbox (freezeguard.go).

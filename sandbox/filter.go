@@ -13,7 +13,7 @@ import (
 	"holdfast/sandbox/seccomp"
 )
 
-// setupCalls are those that only the launcher and the scripts make, and no task.
+// setupCalls are those that only the launcher and the scripts make, and no task without containers.
 var setupCalls = []int{
 	unix.SYS_CLONE3, unix.SYS_UNSHARE, unix.SYS_SETNS,
 	unix.SYS_MOUNT, unix.SYS_UMOUNT2, unix.SYS_MOVE_MOUNT, unix.SYS_PIVOT_ROOT, unix.SYS_CHROOT,
@@ -30,10 +30,10 @@ func (l *launcher) filterCalls() error {
 	if err != nil {
 		return err
 	}
-	first, rest := seccomp.Split(policy, slices.Concat(setupCalls, chmodCalls, memoryPolicyCalls)...)
+	first, rest := seccomp.Split(policy, slices.Concat(setupCalls, chmodCalls, memoryPolicyCalls, []int{unix.SYS_CLONE})...)
 	first, rest = seccomp.DeferRouteSockets(first, rest)
 	l.filters = map[filterKind][]unix.SockFilter{}
-	for _, kind := range []filterKind{{}, {setgidDirs: true}, {writable: true}, {writable: true, setgidDirs: true}, {writable: true, setuid: true}} {
+	for _, kind := range []filterKind{{}, {setgidDirs: true}, {setgidDirs: true, containers: true}, {writable: true}, {writable: true, setgidDirs: true}, {writable: true, setuid: true}} {
 		for _, kind.supervised = range []bool{false, true} {
 			for _, kind.gpu = range []bool{false, true} {
 				if l.filters[kind], err = seccomp.Compile(kind.adjust(rest)); err != nil {
@@ -46,10 +46,10 @@ func (l *launcher) filterCalls() error {
 }
 
 // filterKind selects the rest of the filter.
-type filterKind struct{ writable, setuid, setgidDirs, supervised, gpu bool } // as in request
+type filterKind struct{ writable, setuid, setgidDirs, supervised, gpu, containers bool } // as in request
 
 func (r request) filterKind() filterKind {
-	return filterKind{writable: r.Writable, setuid: r.Setuid, setgidDirs: r.SetgidDirs && !r.Setuid, supervised: r.Listener != 0, gpu: r.GPU}
+	return filterKind{writable: r.Writable, setuid: r.Setuid, setgidDirs: r.SetgidDirs && !r.Setuid, supervised: r.Listener != 0, gpu: r.GPU, containers: r.containers()}
 }
 
 // ownerCalls change the owner of a file or the user of a process. A sandbox has one
@@ -73,6 +73,9 @@ func (k filterKind) adjust(p seccomp.Policy) seccomp.Policy {
 	}
 	if k.gpu {
 		allowMemoryPolicy(p)
+	}
+	if k.containers {
+		allowContainers(p)
 	}
 	if k.supervised && k.setgidDirs {
 		p = seccomp.SuperviseSetgid(p, 1, append([]int{unix.SYS_FCHMOD}, legacyChmodCalls...)...)

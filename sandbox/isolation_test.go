@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -158,6 +159,9 @@ func TestIdentityTestCanFail(t *testing.T) {
 func TestHostUsers(t *testing.T) { inAllModes(t, testHostUsers) }
 
 func testHostUsers(t *testing.T, r *Runtime) {
+	if hasContainers(r) {
+		t.Skip("the tasks of a host account share its user")
+	}
 	seen := map[uint32]bool{}
 	for range 3 {
 		s, _, _ := start(t, r, shell("sleep 1000"))
@@ -263,6 +267,9 @@ func testSystemCalls(t *testing.T, r *Runtime) {
 		"open-mode-ignored ok", "core-limit ok", fmt.Sprintf("core-limit-is ok %d %[1]d", wantCoreLimit()),
 	} {
 		if isWritable(r) && want == "chmod-suid EPERM" { // see TestWritableGrantGetsNoSetuidFile
+			continue
+		}
+		if call, _, _ := strings.Cut(want, " "); hasContainers(r) && slices.Contains([]string{"mount", "unshare", "setns"}, call) {
 			continue
 		}
 		if !got[want] {

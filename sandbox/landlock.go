@@ -65,7 +65,7 @@ func landlockRights(abi int) (file, tree uint64) {
 
 // landlock comes when the root stands, and after no_new_privs.
 func (s *script) landlock(abi int, req request) {
-	if abi == 0 {
+	if abi == 0 || req.containers() { // its rules forbid all mounting
 		return
 	}
 	s.group = ctlLandlock

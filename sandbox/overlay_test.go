@@ -53,9 +53,10 @@ func writable(t testing.TB, spec Spec, programs ...string) Spec {
 // imageOf holds the image for each runtime whose sandboxes start writable.
 var imageOf sync.Map
 
-// inAllModes runs a test of the isolation cold, warm, and as root on a writable image.
+// inAllModes runs a test of the isolation cold, warm, with containers, and as root on a writable image.
 func inAllModes(t *testing.T, test func(t *testing.T, r *Runtime)) {
 	both(t, test)
+	t.Run("containers", func(t *testing.T) { test(t, containerRuntime(t)) })
 	t.Run("writable", func(t *testing.T) {
 		r := testRuntime(t, 0)
 		imageOf.Store(r, commonImage(t))
@@ -97,6 +98,9 @@ func isWritable(r *Runtime) bool {
 }
 
 func inModeOf(t testing.TB, r *Runtime, spec Spec) Spec {
+	if hasContainers(r) {
+		return asContainerJob(t, spec)
+	}
 	if image, ok := imageOf.Load(r); ok {
 		return onImage(t, spec, image.(string))
 	}

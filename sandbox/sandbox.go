@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/sandbox/internal/fuseconn"
 	"holdfast/sandbox/internal/lateoutput"
 )
 
@@ -23,6 +24,9 @@ type Sandbox struct {
 	started time.Time
 	done    chan struct{} // closed when result is final
 	gone    chan struct{} // closed when nothing at all is left, and the ID is free
+
+	containers  bool
+	grantedFUSE fuseconn.Set // with containers: the host's file systems among its mounts
 
 	*cell
 	warm       bool // the cell came from the pool
@@ -62,7 +66,8 @@ func newSandbox(r *Runtime, spec Spec) *Sandbox {
 	s := &Sandbox{rt: r, id: spec.ID, idle: spec.Idle, limits: spec.Limits, ending: spec.Ending, started: time.Now(), done: make(chan struct{}), gone: make(chan struct{})}
 	// A warm cell already has its stdin, its user, its /dev and its Landlock rules.
 	s.noWarm = spec.Volume != nil || spec.StdinFile != nil || spec.Overlay != nil || spec.User != nil || spec.Devices != nil || spec.Account != nil
-	s.granted = len(spec.Mounts) > 0 && !spec.proof() || spec.Devices != nil
+	s.granted = len(spec.Mounts) > 0 && !spec.proof() || spec.Devices != nil || spec.Containers
+	s.containers = spec.Containers
 	s.devices = spec.Devices
 	for _, m := range spec.Mounts {
 		if m.Writable {
@@ -81,6 +86,9 @@ func (s *Sandbox) open(ctx context.Context, spec Spec, out Streams, task []byte)
 		return err
 	}
 	if err := s.fillStdin(spec.Stdin); err != nil {
+		return err
+	}
+	if err := s.noteGrantedFUSE(); err != nil {
 		return err
 	}
 	s.refreshEtc()

@@ -101,7 +101,7 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 	} else {
 		s.ownUserNamespace(*cmp.Or(req.User, &User{taskID, taskID}))
 	}
-	s.dropPrivileges(l.lastCap, req.Watches)
+	s.dropPrivileges(l.lastCap, req)
 	s.group = ctlNoNewPrivs
 	s.do("set no_new_privs", unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 	s.rlimits(l.limits, req)
@@ -197,11 +197,15 @@ func (s *script) ownUserNamespace(inside User) {
 }
 
 // dropPrivileges follows the entry into the sandbox's user namespace.
-func (s *script) dropPrivileges(lastCap int, watches int64) {
-	s.watches(watches)
+func (s *script) dropPrivileges(lastCap int, req request) {
+	s.watches(req.Watches)
 	s.group = ctlNested
-	s.do("open max_user_namespaces", unix.SYS_OPENAT, rUserSysctl, "max_user_namespaces", unix.O_WRONLY|unix.O_CLOEXEC, 0).into(rFile)
-	s.do("forbid user namespaces below", unix.SYS_WRITE, rFile, "0", 1)
+	if req.containers() {
+		s.limitNamespaces(req.Namespaces)
+	} else {
+		s.do("open max_user_namespaces", unix.SYS_OPENAT, rUserSysctl, "max_user_namespaces", unix.O_WRONLY|unix.O_CLOEXEC, 0).into(rFile)
+		s.do("forbid user namespaces below", unix.SYS_WRITE, rFile, "0", 1)
+	}
 	// A new user namespace starts with every capability and a full bounding set.
 	s.dropBounding(lastCap)
 	s.group = ctlCaps

@@ -76,6 +76,10 @@ type Spec struct {
 
 	Account *HostAccount // nil is none; not on gVisor
 
+	// Containers lets a sandbox with an Account run unprivileged containers, such as Apptainer's.
+	// It needs Config.Devices, and gives up the isolation layers that Result.Weaker then names.
+	Containers bool
+
 	Volume *Volume // nil is none
 	// VolumeLayers are host directories that show through Volume, copy-on-write, the
 	// topmost first. They are like Overlay.Layers in all other respects.
@@ -258,6 +262,9 @@ func (s Spec) normalize() (Spec, error) {
 		return s, err
 	}
 	if err := s.Devices.Validate(); err != nil {
+		return s, err
+	}
+	if err := s.validContainers(); err != nil {
 		return s, err
 	}
 	if s.Network == "" {

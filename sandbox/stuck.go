@@ -63,6 +63,9 @@ func (s *Sandbox) awaitEnd() (gone bool) {
 	s.mu.Lock()
 	s.boundEnd()
 	s.mu.Unlock()
+	if s.containers {
+		defer time.AfterFunc(abortFUSEAfter, s.abortOwnFUSE).Stop()
+	}
 	err := waitGone(s.pidfd)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		s.force(nil)

@@ -100,7 +100,7 @@ func (s *Sandbox) watch() {
 	s.result.Message = join(s.result.Message, cut)
 	s.result.Message = join(s.result.Message, s.keep())
 	s.result.Message = join(s.result.Message, s.mountWarning)
-	s.result.Weaker = s.rt.Weaker()
+	s.result.Weaker = s.missingLayers()
 	s.result.Usage = s.gauge.usage(use, last.MaxRSS<<10)
 	s.result.Usage.Wall = wall
 	if last.Kind == reportExited { // what the machine's cgroups do not count

@@ -51,7 +51,9 @@ type request struct {
 	WritableProc bool `json:"writable_proc,omitempty"` // see Devices
 	GPU          bool `json:"gpu,omitempty"`           // likewise
 
-	SetgidDirs bool `json:"setgid_dirs,omitempty"` // it may set that bit on directories, if it has a Listener
+	SetgidDirs bool `json:"setgid_dirs,omitempty"` // it may set that bit on directories, and long ACLs, if it has a Listener
+
+	Namespaces int `json:"namespaces,omitempty"` // how many of each kind it may create; 0 without Spec.Containers
 
 	LockedBytes uint64 `json:"locked_bytes,omitempty"` // replaces the usual RLIMIT_MEMLOCK
 
@@ -60,6 +62,8 @@ type request struct {
 	Thaw   string      `json:"thaw,omitempty"`
 	Moves  []fenceMove `json:"moves,omitempty"`
 }
+
+func (r request) containers() bool { return r.Namespaces > 0 }
 
 // descriptors counts those of a request for a sandbox, without the network namespace.
 func (r request) descriptors() int {
