@@ -247,6 +247,11 @@ func (s Spec) ValidateForGVisor() error {
 	if s.Account != nil {
 		return invalid("Account", "needs the native runtime")
 	}
+	for _, secret := range s.Secrets {
+		if secret.Listen != nil {
+			return invalid("Secrets", "a socket needs the native runtime")
+		}
+	}
 	for i, m := range s.Mounts {
 		if m.HostUser != (User{}) {
 			return invalid(fmt.Sprintf("Mounts[%d].Source", i), "is offered under an account of the host, which gVisor cannot use")

@@ -53,21 +53,25 @@ func inNetwork(ns *os.File, f func() error) error {
 }
 
 func listenTCP(addr [4]byte, port int) (*net.TCPListener, error) {
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	listener, err := listen(unix.AF_INET, &unix.SockaddrInet4{Addr: addr, Port: port})
+	if err != nil {
+		return nil, err
+	}
+	return listener.(*net.TCPListener), nil
+}
+
+func listen(family int, addr unix.Sockaddr) (net.Listener, error) {
+	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
 	}
 	file := os.NewFile(uintptr(fd), "listener")
 	defer file.Close()
-	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: addr, Port: port}); err != nil {
+	if err := unix.Bind(fd, addr); err != nil {
 		return nil, os.NewSyscallError("bind", err)
 	}
 	if err := unix.Listen(fd, proxyBacklog); err != nil {
 		return nil, os.NewSyscallError("listen", err)
 	}
-	listener, err := net.FileListener(file)
-	if err != nil {
-		return nil, err
-	}
-	return listener.(*net.TCPListener), nil
+	return net.FileListener(file)
 }

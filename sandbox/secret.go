@@ -3,6 +3,7 @@ package sandbox
 import (
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"time"
 
@@ -15,6 +16,9 @@ type Secret struct {
 	Value []byte
 	// Public lets every user of the sandbox read it.
 	Public bool
+	// Listen, if set, makes it a Unix socket instead, on the native runtime only. It gets
+	// listeners as Spec.Proxy does.
+	Listen func(net.Listener) `json:"-"`
 }
 
 // SecretsFolder is where secrets are.
@@ -101,6 +105,9 @@ func remountReadOnly(dir *os.File) error {
 }
 
 func writeSecret(dir *os.File, s Secret, user User) error {
+	if s.Listen != nil {
+		return bindSecret(dir, s, user)
+	}
 	fd, err := unix.Openat(int(dir.Fd()), s.Name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o400)
 	if err != nil {
 		return fmt.Errorf("make the secret %s: %w", s.Name, err)
@@ -118,5 +125,19 @@ func writeSecret(dir *os.File, s Secret, user User) error {
 	if err := f.Chown(user.ids()); err != nil {
 		return fmt.Errorf("give the secret %s to the task's user: %w", s.Name, err)
 	}
+	return nil
+}
+
+func bindSecret(dir *os.File, s Secret, user User) error {
+	name := procPath(dir) + "/" + s.Name
+	listener, err := listen(unix.AF_UNIX, &unix.SockaddrUnix{Name: name})
+	if err != nil {
+		return fmt.Errorf("make the socket %s: %w", s.Name, err)
+	}
+	if err := errors.Join(os.Chmod(name, 0o600), os.Chown(name, int(user.UID), int(user.GID))); err != nil {
+		listener.Close()
+		return fmt.Errorf("give the socket %s to the task's user: %w", s.Name, err)
+	}
+	s.Listen(listener)
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"strings"
@@ -131,4 +132,30 @@ func TestSecretsWaitForAChildThatHoldsTheirFiles(t *testing.T) {
 	if err := os.Remove(path); !errors.Is(err, syscall.EROFS) {
 		t.Errorf("removing a file: %v", err)
 	}
+}
+
+func init() {
+	probes["greeting"] = func(args []string) {
+		conn, err := net.Dial("unix", args[0])
+		if err == nil {
+			_, err = io.Copy(os.Stdout, conn)
+		}
+		tell("read", err)
+	}
+}
+
+func TestSecretSocketLeadsToTheNode(t *testing.T) {
+	inAllModes(t, func(t *testing.T, r *Runtime) {
+		greet := func(l net.Listener) {
+			t.Cleanup(func() { l.Close() })
+			go func() {
+				if conn, err := l.Accept(); err == nil {
+					fmt.Fprintln(conn, "hello")
+					conn.Close()
+				}
+			}()
+		}
+		spec := Spec{Network: NetworkNone, Secrets: []Secret{{Name: "node", Listen: greet}}}
+		wantOutput(t, probe(t, r, spec, "greeting", SecretsFolder+"/node"), "hello\nread ok\n")
+	})
 }
