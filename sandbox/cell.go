@@ -395,6 +395,7 @@ func retain(mount *os.File) (*os.File, error) {
 
 func (c *cell) limit(lim Limits) error {
 	c.broker.maxSockets.Store(max(lim.MemoryBytes/memoryPerNetlinkSocket, minNetlinkSockets))
+	c.broker.maxACLBytes.Store(lim.MemoryBytes / memoryPerACLByte)
 	if err := c.l.sys.show(c.view, lim); err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ func (l *launcher) filterCalls() error {
 	if err != nil {
 		return err
 	}
-	first, rest := seccomp.Split(policy, slices.Concat(setupCalls, chmodCalls, memoryPolicyCalls, []int{unix.SYS_CLONE})...)
+	first, rest := seccomp.Split(policy, slices.Concat(setupCalls, chmodCalls, setxattrCalls, memoryPolicyCalls, []int{unix.SYS_CLONE})...)
 	first, rest = seccomp.DeferRouteSockets(first, rest)
 	l.filters = map[filterKind][]unix.SockFilter{}
 	for _, kind := range []filterKind{{}, {setgidDirs: true}, {setgidDirs: true, containers: true}, {writable: true}, {writable: true, setgidDirs: true}, {writable: true, setuid: true}} {
@@ -78,6 +78,7 @@ func (k filterKind) adjust(p seccomp.Policy) seccomp.Policy {
 		allowContainers(p)
 	}
 	if k.supervised && k.setgidDirs {
+		p = seccomp.SuperviseLongAttributes(p, setxattrCalls...)
 		p = seccomp.SuperviseSetgid(p, 1, append([]int{unix.SYS_FCHMOD}, legacyChmodCalls...)...)
 		p = seccomp.SuperviseSetgid(p, 2, unix.SYS_FCHMODAT, unix.SYS_FCHMODAT2)
 	}

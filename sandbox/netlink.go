@@ -61,7 +61,7 @@ func (s *script) sendListener() {
 	s.do("close the listener", unix.SYS_CLOSE, s.ruleFD)
 }
 
-// broker serves the calls of seccomp.Supervise and seccomp.SuperviseSetgid for one cell, on one goroutine.
+// broker serves the calls of seccomp.Supervise and its variants for one cell, on one goroutine.
 type broker struct {
 	listener *notify.Listener // nil if the cell has none
 	cancel   context.CancelFunc
@@ -70,6 +70,10 @@ type broker struct {
 	maxSockets atomic.Int64
 	refused    atomic.Bool // a socket, at maxSockets
 	addressed  bool        // lo has secondLoopback
+
+	aclBytes    int64 // of the long ACLs that it has set
+	maxACLBytes atomic.Int64
+	refusedACL  atomic.Bool // at maxACLBytes
 }
 
 func (b *broker) start(c *cell) {
@@ -108,6 +112,9 @@ func (b *broker) serve(ctx context.Context, c *cell) {
 		case slices.Contains(chmodCalls, int(call.Number)):
 			cost = chmodCost
 			b.listener.Reply(call, 0, b.changeMode(ctx, c, call))
+		case slices.Contains(setxattrCalls, int(call.Number)):
+			cost = aclCost
+			b.listener.Reply(call, 0, b.setLongACL(ctx, c, call))
 		default:
 			err := b.resizeBuffer(call)
 			if errors.Is(err, unix.EPERM) { // the host lets nobody look into processes, and the size is only a hint

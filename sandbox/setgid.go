@@ -15,19 +15,24 @@ import (
 // chmodCost is how many brokered calls it counts as to change a directory's mode.
 const chmodCost = 2
 
-// changeMode serves a call of chmodCalls. A file system that hangs keeps one thread, but not the broker's end.
+// changeMode serves a call of chmodCalls.
 func (b *broker) changeMode(ctx context.Context, c *cell, call notify.Call) error {
 	request, err := b.readChmod(call)
 	if err != nil {
 		return err
 	}
+	return b.asCaller(ctx, c, call, request.Apply)
+}
+
+// asCaller runs apply on a thread of its own. A file system that hangs keeps that thread, but not the broker's end.
+func (b *broker) asCaller(ctx context.Context, c *cell, call notify.Call, apply func(setgid.Caller) error) error {
 	caller := setgid.Caller{
 		Thread:     int(call.Thread),
 		StillWaits: func() error { return b.listener.StillWaits(call) },
 		Become:     c.who.assume,
 	}
 	done := make(chan error, 1)
-	onThread(func() { done <- request.Apply(caller) })
+	onThread(func() { done <- apply(caller) })
 	select {
 	case err := <-done:
 		return err
@@ -38,22 +43,28 @@ func (b *broker) changeMode(ctx context.Context, c *cell, call notify.Call) erro
 
 func (b *broker) readChmod(call notify.Call) (request setgid.Chmod, err error) {
 	const permissions = 0o7777
-	descriptor := int(int32(call.Args[0]))
 	switch call.Number {
 	case unix.SYS_FCHMOD:
-		if descriptor < 0 {
-			return request, unix.EBADF
-		}
-		return setgid.Chmod{Dir: descriptor, Mode: uint32(call.Args[1] & permissions), Flags: unix.AT_EMPTY_PATH}, nil
+		request.Mode = uint32(call.Args[1] & permissions)
+		request.Target, err = descriptorTarget(call)
 	case unix.SYS_FCHMODAT, unix.SYS_FCHMODAT2:
-		request = setgid.Chmod{Dir: descriptor, Mode: uint32(call.Args[2] & permissions)}
+		request = setgid.Chmod{Target: setgid.Target{Dir: int(int32(call.Args[0]))}, Mode: uint32(call.Args[2] & permissions)}
 		if call.Number == unix.SYS_FCHMODAT2 {
 			request.Flags = int(uint32(call.Args[3]))
 		}
 		request.Path, err = b.listener.Path(call, 1)
 	default:
-		request = setgid.Chmod{Dir: unix.AT_FDCWD, Mode: uint32(call.Args[1] & permissions)}
+		request = setgid.Chmod{Target: setgid.Target{Dir: unix.AT_FDCWD}, Mode: uint32(call.Args[1] & permissions)}
 		request.Path, err = b.listener.Path(call, 0)
 	}
 	return request, err
+}
+
+// descriptorTarget returns the open file in a call's first argument.
+func descriptorTarget(call notify.Call) (setgid.Target, error) {
+	descriptor := int(int32(call.Args[0]))
+	if descriptor < 0 {
+		return setgid.Target{}, unix.EBADF
+	}
+	return setgid.Target{Dir: descriptor, Flags: unix.AT_EMPTY_PATH}, nil
 }

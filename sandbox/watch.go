@@ -97,6 +97,9 @@ func (s *Sandbox) watch() {
 	if s.broker.refused.Load() {
 		s.result.Message = join(s.result.Message, fmt.Sprintf("it reached the limit of %d netlink sockets, which grows with its memory limit", s.broker.maxSockets.Load()))
 	}
+	if s.broker.refusedACL.Load() {
+		s.result.Message = join(s.result.Message, aclLimitMessage)
+	}
 	s.result.Message = join(s.result.Message, cut)
 	s.result.Message = join(s.result.Message, s.keep())
 	s.result.Message = join(s.result.Message, s.mountWarning)

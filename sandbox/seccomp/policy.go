@@ -189,9 +189,12 @@ func notInits(user uint64) Rule {
 	return r
 }
 
+// longAttribute has the bits of a size of 256 bytes or more.
+const longAttribute = ^uint64(0xff)
+
 // small allows attributes of less than 256 bytes.
 func small(size int) Rule {
-	return Rule{Checks: []Check{when(RetAllow, is(size, ^uint64(0xff), 0))}, Default: Errno(unix.E2BIG)}
+	return Rule{Checks: []Check{when(RetAllow, is(size, longAttribute, 0))}, Default: Errno(unix.E2BIG)}
 }
 
 // modes refuses the setuid and setgid bits in the mode argument.

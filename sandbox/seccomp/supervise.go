@@ -37,6 +37,14 @@ func SuperviseSetgid(rest Policy, mode int, calls ...int) Policy {
 	return rest
 }
 
+// SuperviseLongAttributes passes calls of the setxattr family to the listener if Task refuses them for their size.
+func SuperviseLongAttributes(rest Policy, calls ...int) Policy {
+	for _, call := range calls {
+		rest = prepend(rest, call, when(unix.SECCOMP_RET_USER_NOTIF, not(3, longAttribute, 0)))
+	}
+	return rest
+}
+
 func prepend(p Policy, call int, checks ...Check) Policy {
 	rule, named := p.Rules[call]
 	if !named {

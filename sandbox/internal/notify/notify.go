@@ -156,13 +156,19 @@ func (l *Listener) Descriptor(c Call, arg int) (int, error) {
 
 // Int returns the C int to which an argument points.
 func (l *Listener) Int(c Call, arg int) (int, error) {
-	var value [4]byte
+	value, err := l.Bytes(c, arg, unix.SizeofInt)
+	return int(int32(binary.NativeEndian.Uint32(value))), err
+}
+
+// Bytes returns the buffer to which an argument points. Its size must be positive.
+func (l *Listener) Bytes(c Call, arg, size int) ([]byte, error) {
+	value := make([]byte, size)
 	local := []unix.Iovec{{Base: &value[0], Len: uint64(len(value))}}
 	n, err := unix.ProcessVMReadv(int(c.Thread), local, []unix.RemoteIovec{{Base: uintptr(c.Args[arg]), Len: len(value)}}, 0)
 	if err == nil && n < len(value) {
 		err = unix.EFAULT
 	}
-	return int(int32(binary.NativeEndian.Uint32(value[:]))), cmp.Or(err, l.StillWaits(c))
+	return value, cmp.Or(err, l.StillWaits(c))
 }
 
 // Path returns the path to which an argument points.

@@ -1,0 +1,49 @@
+package sandbox
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+func TestAccountKeepsLongACLs(t *testing.T) {
+	r := accountRuntime(t)
+	_, err := exec.LookPath("setfacl")
+	skipOutsideCI(t, "the package acl", err)
+	a, top := accountWithHome(t)
+	entries := "u:4001:r,g:4001:r"
+	for id := 4300; id < 4400; id++ {
+		entries += fmt.Sprintf(",u:%d:rw", id)
+	}
+	file := a.Home + "/shared"
+	mustDo(t, os.WriteFile(file, []byte("a\n"), 0o600), os.Chown(file, 4001, labGroup), exec.Command("setfacl", "-m", entries, file).Run())
+	mustDo(t, os.WriteFile(a.Home+"/foreign", nil, 0o666), os.Chown(a.Home+"/foreign", 4002, labGroup))
+	aclOf := func(name string) string {
+		text, err := exec.Command("getfacl", "-cn", name).Output()
+		mustDo(t, err)
+		return string(text)
+	}
+	want := aclOf(file)
+	spec := shell(`cd /home; sed -i s/a/b/ shared; cp -a shared copy; touch by-path; getfacl -n shared >/tmp/acl; setfacl --set-file /tmp/acl by-path
+		for refused in foreign /read-only '-m u:7:r copy'; do setfacl --set-file /tmp/acl $refused 2>&1; done; setfacl -d --set-file /tmp/acl . 2>&1`)
+	spec.Account = a
+	spec.Mounts = []Mount{{Source: a.Home, Target: "/home", Writable: true}, {Source: ownedDir(t, top+"/other", 4001, 4001, 0o700), Target: "/read-only"}}
+	for _, spec.User = range []*User{nil, {UID: 4300, GID: 1000}} {
+		wantOutput(t, runSpec(t, r, spec), "setfacl: foreign: Operation not permitted\nsetfacl: /read-only: Read-only file system\n"+
+			"setfacl: copy: Invalid argument\nsetfacl: .: Argument list too long\n")
+		for _, name := range []string{"shared", "copy", "by-path"} {
+			if got := aclOf(a.Home + "/" + name); got != want {
+				t.Errorf("as %v, %s got the ACL\n%s", spec.User, name, got)
+			}
+		}
+	}
+}
+
+func TestLongACLsAreBounded(t *testing.T) {
+	o, held := hoard(t, containerRuntime(t), "access rights")
+	if held == 0 || held > hoardLimit/memoryPerACLByte || !strings.Contains(o.Message, aclLimitMessage) {
+		t.Errorf("it holds %d MiB: %s", held, o)
+	}
+}
