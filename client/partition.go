@@ -23,6 +23,9 @@ type Partition struct {
 	Tmp        string `json:"tmp,omitempty" example:"20GiB" doc:"Disk for the /tmp of a job without --tmp; default none, which keeps it in memory"`
 	TimeZone   string `json:"time_zone,omitempty" example:"Europe/Berlin" doc:"TZ of a job whose submitter exports none; default UTC"`
 	SlurmRules bool   `json:"slurm_rules,omitempty" doc:"A job whose dependency cannot be met keeps waiting, and a requeue runs no other job again"`
+
+	Containers bool  `json:"containers,omitempty" doc:"Its jobs may run Apptainer, and have fewer isolation layers"`
+	JobSocket  *bool `json:"job_socket,omitempty" doc:"Its jobs may list, submit and cancel Slurm jobs; default true if home is rw"`
 }
 
 // PartitionNode is a worker as far as a submitter needs to know it.

@@ -53,6 +53,9 @@ type TaskSpec struct {
 	HostAccount bool     `json:"host_account,omitempty" doc:"Run as the host account that an admin has bound to the submitter, with its groups, USER and HOME. Mounts are used as that person; native tasks only"`
 	Hide        []string `json:"hide,omitempty" maxItems:"8" doc:"With host_account, directories of the host that the mounts show as empty, besides the CLI's own in the home"`
 
+	Containers bool `json:"containers,omitempty" doc:"With host_account, let the task run Apptainer without setuid. It gives up isolation layers, so the policy must permit it and a node must offer it"`
+	JobSocket  bool `json:"job_socket,omitempty" doc:"With host_account, give the task a socket through which it lists, submits and cancels Slurm jobs as its owner. Those get no mount, host or secret that it lacks"`
+
 	Preemptible bool `json:"preemptible,omitempty" doc:"Let other work of at least its priority stop the task, which then runs again without using a retry. Its grace is at most 2m, and on_lost cannot be fail"`
 
 	Runtime string `json:"runtime,omitempty" enum:"native,gvisor" doc:"gvisor gives the task a kernel of its own, with real users and root, and lets a workspace keep its processes. It needs an image, and implies writable; default native"`
@@ -212,7 +215,7 @@ type TaskResult struct {
 	StdoutBytes int64  `json:"stdout_bytes"`
 	StderrBytes int64  `json:"stderr_bytes"`
 	Truncated   bool   `json:"truncated,omitempty" doc:"Output exceeded the limit"`
-	// Weaker is empty unless an operator allowed the node to do without.
+	// Weaker is empty unless an operator allowed the node to do without, or the task has Containers.
 	Weaker []string `json:"weaker,omitempty" doc:"Isolation features that the sandbox lacked, as allowed by its node's configuration"`
 
 	NotEnforced []string `json:"not_enforced,omitempty" doc:"Limits of the spec that the worker's kernel cannot enforce"`

@@ -31,6 +31,10 @@ type User struct {
 	RequireMFA bool        `cbor:"15,keyasint,omitempty"` // whatever their roles
 
 	HostAccount *HostAccount `cbor:"490,keyasint,omitempty"` // from HostAccountLevel
+
+	// SignOuts counts how often an admin has signed the user out, from JobSocketLevel. Unlike
+	// Epoch, it stays when the user changes a password.
+	SignOuts uint32 `cbor:"560,keyasint,omitempty"`
 }
 
 // Invitation is a link with which a new user sets a password. Its secret's digest is in
@@ -91,6 +95,9 @@ func (c *PutUser) validate() error {
 }
 
 func (c *PutUser) featureLevel() uint32 {
+	if c.User.SignOuts > 0 {
+		return JobSocketLevel
+	}
 	if a := c.User.HostAccount; a != nil && len(a.Groups) > MaxHostGroups {
 		return ManyGroupsLevel
 	}

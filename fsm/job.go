@@ -105,6 +105,8 @@ type SubmitJob struct {
 	Plan        JobPlan  `cbor:"1,keyasint"`
 	RequestHash [32]byte `cbor:"2,keyasint,omitzero"`
 	Reuse       *Reuse   `cbor:"157,keyasint,omitempty"`
+
+	Parent *ParentAttempt `cbor:"560,keyasint,omitempty"`
 }
 
 func (c *SubmitJob) validate() error { return c.Plan.Validate() }
@@ -117,6 +119,9 @@ type JobRef struct {
 // The commands of jobs.
 var (
 	CmdSubmitJob = DefineCommand(140, "submit_job", 2, func(tx *Tx, c *SubmitJob) Result {
+		if r := tx.checkParent(c.Parent); r.Code != OK {
+			return r
+		}
 		return tx.submitJobReusing(Job{Owner: tx.Principal(), Plan: c.Plan, RequestHash: c.RequestHash}, c.Reuse)
 	})
 	CmdCancelJob = defineJobCommand(141, "cancel_job", func(tx *Tx, j Job) Result {

@@ -41,7 +41,7 @@ func (p *JobPlan) featureLevel() uint32 {
 }
 
 func (c *SubmitJob) featureLevel() uint32 {
-	return max(c.Plan.featureLevel(), c.Reuse.featureLevel())
+	return max(c.Plan.featureLevel(), c.Reuse.featureLevel(), levelIf(c.Parent != nil, JobSocketLevel))
 }
 
 // eachScan is where the elements of a step with Each needs stand.

@@ -286,6 +286,9 @@ const ManyGroupsLevel = 12
 // CommandRecordLevel is the feature level of TaskCommands.
 const CommandRecordLevel = 12
 
+// JobSocketLevel is the feature level of Spec.JobSocket, SubmitJob.Parent and User.SignOuts.
+const JobSocketLevel = 12
+
 // KeepRevokedLevel is the feature level from which a portable snapshot names its cluster, and every
 // leader honours RestoreOptions.KeepRevoked.
 const KeepRevokedLevel = 12

@@ -233,6 +233,9 @@ type Spec struct {
 
 	RunAs *RunAs `cbor:"490,keyasint,omitempty" level:"11,host_account"`
 
+	Containers bool       `cbor:"560,keyasint,omitempty" level:"12,containers"`
+	JobSocket  *JobSocket `cbor:"561,keyasint,omitempty" level:"12,job_socket"`
+
 	// KillBackground declines Quota.DefaultAwaitBackground.
 	KillBackground bool `cbor:"500,keyasint,omitempty" level:"12,kill_background"`
 
