@@ -91,6 +91,7 @@ type SandboxConfig struct {
 	AccountGIDs  []string `yaml:"account_gids" doc:"Likewise for its groups"`
 
 	AccountCheckGroups bool `yaml:"account_check_groups" doc:"Each attempt loses the bound groups that this host no longer gives its account"`
+	AccountContainers  bool `yaml:"account_containers" doc:"Tasks with a host account may ask to run Apptainer, which exposes more of the kernel; see docs/run/slurm-pipelines.md#apptainer"`
 	// LocalAccount is the host account of those who use the node's socket. It is for a cluster of one node.
 	LocalAccount        *client.HostAccount `yaml:"-" json:"-"`
 	Devices             []string            `yaml:"devices" doc:"GPUs and other devices that tasks may have; see docs/run/devices.md#offer-devices"`
@@ -309,6 +310,12 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 		var err error
 		if c.Sandbox.AccountCheckGroups, err = strconv.ParseBool(v); err != nil {
 			errs = append(errs, fmt.Errorf("HOLDFAST_SANDBOX_ACCOUNT_CHECK_GROUPS is %.20q, want 1 or 0", v))
+		}
+	}
+	if v, ok := lookup("HOLDFAST_SANDBOX_ACCOUNT_CONTAINERS"); ok {
+		var err error
+		if c.Sandbox.AccountContainers, err = strconv.ParseBool(v); err != nil {
+			errs = append(errs, fmt.Errorf("HOLDFAST_SANDBOX_ACCOUNT_CONTAINERS is %.20q, want 1 or 0", v))
 		}
 	}
 	if v, ok := lookup("HOLDFAST_SANDBOX_DEVICES"); ok {

@@ -73,6 +73,7 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 	if spec.Mounts, err = e.host.Mounts(s); err != nil {
 		return nil, &worker.SpecError{Err: err}
 	}
+	spec.Containers = s.Containers // Mounts has checked that this host offers them
 	a := &attempt.Attempt{Run: run, Sandbox: spec, Streams: sandbox.Streams{Stdout: stdout, Stderr: stderr, Files: run.Files}}
 	if e.features != nil {
 		a.Host = *e.features
@@ -243,7 +244,7 @@ func (n *Node) startSandboxes() error {
 	if n.host, err = policy.NewHost(n.cfg.Sandbox.Paths, n.cfg.Data); err != nil {
 		return fmt.Errorf("sandbox.paths: %w", err)
 	}
-	if err := n.host.OfferAccounts(n.cfg.Sandbox.accountOptions()); err != nil {
+	if err := n.cfg.Sandbox.offerAccounts(n.host); err != nil {
 		return err
 	}
 	accountUIDs, accountGIDs := n.host.AccountIDs()
@@ -255,7 +256,7 @@ func (n *Node) startSandboxes() error {
 	rt, err := sandbox.New(n.cfg.Sandbox.withUIDs(sandbox.Config{
 		CgroupParent: name, Warm: min(1, warm), WarmMax: warm, Root: n.cfg.Sandbox.Root, Etc: n.cfg.Sandbox.Etc, AllowMissing: n.cfg.Sandbox.AllowMissing,
 		HostUsers: n.host.Users(), AccountUIDs: accountUIDs, AccountGIDs: accountGIDs,
-		Devices: len(n.cfg.Sandbox.Devices) > 0, Logger: n.log.Named("sandbox"),
+		Devices: len(n.cfg.Sandbox.Devices) > 0 || n.cfg.Sandbox.AccountContainers, Logger: n.log.Named("sandbox"),
 	}))
 	if err != nil {
 		return fmt.Errorf("prepare sandboxes: %w", err)

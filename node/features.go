@@ -47,6 +47,7 @@ import (
 	"holdfast/node/internal/work/egress"
 	"holdfast/node/internal/work/ephemeral"
 	"holdfast/node/internal/work/jobs"
+	"holdfast/node/internal/work/jobsocket"
 	"holdfast/node/internal/work/sessions"
 	"holdfast/node/internal/work/slurmjob"
 	"holdfast/node/internal/work/waiting"
@@ -81,6 +82,8 @@ var features = []feature.Feature{
 	bucketoutput.Feature,  // writes outputs with the same keys
 	bucketoutput.Sender,   // and sends their parts from any node
 	jobs.Feature,          // runs schedules as their owners, through identity
+	jobsocket.Feature,     // wraps identity with the tasks that act for their owners
+	jobsocket.Relays,      // and passes their requests on from any node
 	sessions.Feature,      // commands, files and ports in running tasks
 	egress.Feature,        // shares connections, and updates workspaces' hosts
 	workcopy.Feature,      // saves working copies to blobs
@@ -128,6 +131,7 @@ var attemptHooks = []attempt.Hook{
 	jobs.ItemHook,                     // and those of an array's item
 	jobs.RestartHook,                  // and SLURM_RESTART_COUNT
 	slurmjob.Hook,                     // the supervisor of a batch script
+	jobsocket.Hook,                    // the socket for Slurm's commands
 	attempt.DriversHook,               // extends the search paths of an image
 	attempt.UsageHook,                 // only watches
 	attempt.DeadlineHook,              // after those that take time

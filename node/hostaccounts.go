@@ -36,5 +36,12 @@ func (c SandboxConfig) ValidateAccounts() error {
 			return fmt.Errorf("host account: %w", err)
 		}
 	}
-	return new(policy.Host).OfferAccounts(c.accountOptions())
+	return c.offerAccounts(new(policy.Host))
+}
+
+func (c SandboxConfig) offerAccounts(host *policy.Host) error {
+	if err := host.OfferAccounts(c.accountOptions()); err != nil || !c.AccountContainers {
+		return err
+	}
+	return host.OfferContainers()
 }

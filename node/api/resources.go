@@ -13,6 +13,7 @@ import (
 	"holdfast/node/api/internal/taskapi"
 	"holdfast/node/api/internal/volumeapi"
 	"holdfast/node/api/internal/workspaceapi"
+	"holdfast/node/internal/work/jobsocket"
 	"holdfast/node/internal/work/taskspec"
 )
 
@@ -51,6 +52,7 @@ func registerResources(s *core.Server, cfg Config) (*taskapi.Routes, error) {
 	if registerForTests != nil {
 		registerForTests(s)
 	}
+	core.Service(s, jobsocket.Feature).Connect(s) // last: running tasks may call at once
 	return tasks, nil
 }
 

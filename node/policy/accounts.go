@@ -16,6 +16,7 @@ type AccountOptions struct{ Paths, Homes, UIDs, GIDs []string }
 type accounts struct {
 	paths, homes []hostPath
 	uids, gids   []fsm.IDRange
+	containers   bool
 }
 
 // Each range and tree is one of a node's abilities, and counts against maxPathAbilities.
@@ -41,6 +42,15 @@ func (h *Host) OfferAccounts(o AccountOptions) error {
 		return errors.New("sandbox.account_uids, sandbox.account_gids: set both to the IDs that tasks may act as, such as 1000-59999")
 	}
 	h.accounts = a
+	return nil
+}
+
+// OfferContainers lets the accounts of OfferAccounts run containers.
+func (h *Host) OfferContainers() error {
+	if len(h.accounts.uids) == 0 {
+		return errors.New("sandbox.account_containers: it is only for host accounts, so set sandbox.account_uids and account_gids too")
+	}
+	h.accounts.containers = true
 	return nil
 }
 
@@ -81,6 +91,9 @@ func (h *Host) AccountIDs() (uids, gids []sandbox.IDRange) {
 }
 
 func (a accounts) abilities() (list []string) {
+	if a.containers {
+		list = append(list, fsm.AccountContainers)
+	}
 	for _, r := range a.uids {
 		list = append(list, fsm.AccountUIDPrefix+r.String())
 	}

@@ -10,6 +10,8 @@ import (
 const (
 	typeDevice   = cedar.EntityType("Device") // a kind, as in gpu
 	actionAttach = "attach"
+	// containersKind is permitted like a device, since it too exposes more of the kernel.
+	containersKind = "containers"
 )
 
 func concernsDevices(id cedar.EntityUID) bool {
@@ -41,6 +43,11 @@ func (r *rules) refusedDevices(who cedar.Entity, spec *fsm.Spec) (out []client.P
 	for kind := range spec.Shape.Devices.WithoutModels().All() {
 		if why := r.refuses(who, actionAttach, uid(typeDevice, kind)); why != "" {
 			out = append(out, client.ProblemField{Location: "devices." + kind, Message: why})
+		}
+	}
+	if spec.Containers {
+		if why := r.refuses(who, actionAttach, uid(typeDevice, containersKind)); why != "" {
+			out = append(out, client.ProblemField{Location: "containers", Message: why})
 		}
 	}
 	return out

@@ -103,7 +103,7 @@ func (g *Grants) Namespaces() []string {
 func (g *Grants) Check(principal string, role fsm.Role, spec *fsm.Spec) []client.ProblemField {
 	r := g.current()
 	asked := partsOf(spec)
-	if allowed := g.parts(r, principal, role, spec.Shape.Namespace); asked&^allowed == 0 && spec.Shape.Devices == "" && len(r.runtime) == 0 && spec.Image == nil && spec.OutputTo == nil && len(spec.Mounts) == 0 && len(spec.UseSecrets)+len(spec.AllowHosts)+len(spec.Credentials) == 0 {
+	if allowed := g.parts(r, principal, role, spec.Shape.Namespace); asked&^allowed == 0 && spec.Shape.Devices == "" && !spec.Containers && len(r.runtime) == 0 && spec.Image == nil && spec.OutputTo == nil && len(spec.Mounts) == 0 && len(spec.UseSecrets)+len(spec.AllowHosts)+len(spec.Credentials) == 0 {
 		return nil // most specs
 	}
 	who := g.entity(principal, role, spec.Shape.Namespace)

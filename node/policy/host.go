@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"errors"
 	"fmt"
 	"path"
 	"path/filepath"
@@ -85,8 +86,11 @@ func treeAbilities(paths []hostPath, limit int, name func(dir string, writable b
 	}
 }
 
-// Mounts returns a spec's mounts for its sandbox, or why this host does not grant them or the spec's account.
+// Mounts returns a spec's mounts for its sandbox, or why this host does not grant them or the spec's account or containers.
 func (h *Host) Mounts(spec *fsm.Spec) (mounts []sandbox.Mount, _ error) {
+	if spec.Containers && !h.accounts.containers {
+		return nil, errors.New("tasks cannot run containers here: the node's owner would have to set its sandbox.account_containers")
+	}
 	userFor := h.UserFor
 	if as := spec.RunAs; as != nil {
 		if err := h.checkAccount(&as.Account, spec.Mounts); err != nil {

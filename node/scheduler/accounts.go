@@ -9,6 +9,9 @@ import (
 
 // lackOfAbility says of some nodes that they lack an ability or need.
 func lackOfAbility(need string) string {
+	if need == fsm.AccountContainers {
+		return "lack sandbox.account_containers"
+	}
 	if groups, ok := strings.CutPrefix(need, fsm.AccountGIDPrefix); ok && strings.Contains(groups, ",") {
 		return "lack one of the groups " + groups + " in sandbox.account_gids"
 	}

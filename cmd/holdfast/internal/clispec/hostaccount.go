@@ -13,7 +13,9 @@ import (
 
 func hostAccountFlag(f *pflag.FlagSet) func(*client.TaskSpec) error {
 	wanted := f.Bool("host-account", false, "run as your account on the nodes, and use mounts as that person; see 'holdfast whoami'")
+	containers := f.Bool("containers", false, "with --host-account, let the task run Apptainer, with fewer isolation layers")
 	return func(t *client.TaskSpec) error {
+		t.Containers = t.Containers || *containers
 		if *wanted {
 			UseHostAccount(t)
 		}
@@ -25,7 +27,14 @@ func hostAccountGrants(t *client.TaskSpec) []string {
 	if !t.HostAccount {
 		return nil
 	}
-	return []string{"host account"}
+	grants := []string{"host account"}
+	if t.Containers {
+		grants = append(grants, "containers")
+	}
+	if t.JobSocket {
+		grants = append(grants, "job socket")
+	}
+	return grants
 }
 
 // UseHostAccount makes a task run as its submitter's account. It hides this program's

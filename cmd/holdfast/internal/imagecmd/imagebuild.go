@@ -31,7 +31,7 @@ const (
 var notForBuilds = []string{
 	"image", "no-entrypoint", "writable", "user", "work-dir", "stdin", "await-background", "kill-background", "input", "files-from", "follow-links",
 	"output", "optional-output", "output-to", "overwrite", "output-limit", "on-output-limit", "keep", "resume", "preemptible", "retry-on", "retry-memory", "volume",
-	"host-account",
+	"host-account", "containers",
 }
 
 type imageBuild struct {

@@ -81,6 +81,9 @@ func (s *Routes) submitJob(ctx context.Context, c *core.Call, in *core.BodyInput
 		return nil, err
 	}
 	cmd := fsm.SubmitJob{Plan: *plan, RequestHash: sha256.Sum256(in.RawBody), Reuse: reuse.Offer}
+	if c.Task != nil {
+		cmd.Parent = &c.Task.ParentAttempt
+	}
 	result, index, err := s.Propose(ctx, c, fsm.CmdSubmitJob, in.Key, cmd)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/work/jobs/manager"
+	"holdfast/node/internal/work/jobsocket"
 )
 
 func (s *Routes) registerPreview(server *core.Server) {
@@ -23,6 +24,9 @@ func (s *Routes) registerPreview(server *core.Server) {
 func (s *Routes) planJob(ctx context.Context, c *core.Call, body []byte) (*fsm.JobPlan, *manager.Reuse, error) {
 	var spec client.JobSpec
 	if p := core.Decode(body, &spec); p != nil {
+		return nil, nil, p
+	}
+	if p := jobsocket.Adopt(c.Caller, &spec); p != nil {
 		return nil, nil, p
 	}
 	plan, err := s.manager.Plan(ctx, c.Caller, &spec, "body.")

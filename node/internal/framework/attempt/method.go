@@ -50,6 +50,11 @@ type Task struct {
 // Namespace returns the name of the task's namespace.
 func (t *Task) Namespace() string { return fsm.NamespaceName(t.Shape.Namespace) }
 
+// IsCurrent reports whether the attempt still runs, or is stopping.
+func (t *Task) IsCurrent(state *fsm.State) bool {
+	return runningOn(state, string(t.Node), Ref{t.ID, t.Attempt}, true) != nil
+}
+
 func runningOn(state *fsm.State, node string, ref Ref, orStopping bool) *fsm.TaskView {
 	v, ok := state.Task(ref.Task)
 	if !ok || v.State != fsm.Running && !(orStopping && state.Stopping(ref.Task)) || v.Attempt != ref.Attempt || string(v.Node) != node {

@@ -43,6 +43,8 @@ type Caller struct {
 	// NeedsMFA lists the roles, or "*" for all, whose bindings in a namespace lie dormant
 	// because the user has no second factor.
 	NeedsMFA []string
+	// Task is set if one of Principal's tasks makes the request, through its socket.
+	Task *Task
 
 	// Set by Resolve.
 	Namespace string // of the request, with "default" spelled out
@@ -53,6 +55,12 @@ type Caller struct {
 	// ObjectNamespace is set by a handler whose object may be outside Namespace. It
 	// labels the security event, and authorizes nothing.
 	ObjectNamespace string
+}
+
+// Task is a running attempt that acts for its owner.
+type Task struct {
+	fsm.ParentAttempt
+	Spec *fsm.Spec
 }
 
 // Identifier fills in a Caller from its Credential. On failure it may still set

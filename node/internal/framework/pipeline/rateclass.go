@@ -81,6 +81,8 @@ func (p *Pipeline) Admit(ctx context.Context, c *Caller, class RateClass) (Allow
 			return a, err
 		}
 		q.Class, q.Key = RateGeneral, AddressKey(c.Source)
+	case c.Task != nil: // an array that polls must not lock its owner out
+		q.Class, q.Key = RateFollowUp, "tasks:"+c.Principal
 	case c.Principal == "":
 		q.Key = AddressKey(c.Source)
 	}

@@ -83,6 +83,7 @@ var categories = []struct {
 		{"redundancy", "Stored files have all their copies", normal, checkRedundancy, "holdfast cluster status  # then restore or replace the servers that are down"},
 		{"policy", "The policy grants no arbitrary or system paths", critical, checkPolicy, fixPolicy + "permit read and write only on named data directories"},
 		{"runtime", "Work that must run on gVisor does", normal, checkRuntime, "holdfast list --state running  # in that namespace; cancel or stop what was started before the rule"},
+		{"containers", "Nodes that offer containers have one tenant", normal, checkContainers, fixContainers},
 		{"priorities", "No tenant can take all capacity by its priority", normal, checkPriorities, fixNodes},
 		{"node-options", "No node weakens its sandboxes", critical, onEveryNode("options"), "holdfast doctor sandbox  # after removing that option from the node's configuration"},
 		{"monitoring", "Rotation, verification, retention and alert rules are in force", normal, checkSettings("monitoring"), fixNodes},

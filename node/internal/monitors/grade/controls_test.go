@@ -23,6 +23,7 @@ import (
 	"holdfast/chaos/suite"
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node"
 	"holdfast/node/internal/monitors/grade"
 	"holdfast/node/nodetest"
 	"holdfast/sandbox"
@@ -125,7 +126,7 @@ func alterAudit(t *testing.T, change func([]byte) []byte) grade.Weakness {
 func TestEveryCheckCanFail(t *testing.T) {
 	suite.Mark(t, suite.Full, suite.NoRace)
 	t.Parallel()
-	c, ctx, covered := startCluster(t, 1), t.Context(), map[string]bool{}
+	c, ctx, covered := startCluster(t, 1, offerContainers), t.Context(), map[string]bool{}
 	run := grade.Feature.Of(c.host).StartRun(t)
 	fails := func(id, evidence string, w grade.Weakness) {
 		covered[id] = true
@@ -232,6 +233,10 @@ func missingAPIControls(t *testing.T, c *cluster, fails failsFunc, withSetting s
 	fails("openapi", "undocumented route", admit("/debug/", 404))
 }
 
+func offerContainers(c *node.Config) {
+	c.Sandbox.AccountUIDs, c.Sandbox.AccountGIDs, c.Sandbox.AccountContainers = []string{"4001"}, []string{"4001"}, true
+}
+
 // nativeWorkUnderTheRule requires gVisor while a native task runs.
 func nativeWorkUnderTheRule(t *testing.T, c *cluster, fails failsFunc) {
 	ctx := t.Context()
@@ -243,6 +248,7 @@ func nativeWorkUnderTheRule(t *testing.T, c *cluster, fails failsFunc) {
 		return nil
 	})
 	must(c.Admin.SetPolicy(ctx, `forbid (principal in Tenant::"default", action == Action::"use", resource == Runtime::"native");`))
+	fails("containers", "n1 runs work without a host account", grade.Weakness{})
 	fails("runtime", "namespace default must use gVisor", grade.Weakness{})
 	must(c.Admin.SetPolicy(ctx, ""))
 	must(c.Admin.Cancel(ctx, task.ID))

@@ -24,7 +24,7 @@ func TestScore(t *testing.T) {
 		{"totp passwords", "", "A", 97.9}, // the first category
 		{"admin-tokens", "", "A", 98.9},   // the operator's own doing
 		{"policy", "", "C", 96.9},         // critical
-		{"audit state peers cors mcp egress canary archives injection isolation namespaces credentials policy proxies previews", "", "F", 54},
+		{"audit state peers cors mcp egress canary archives injection isolation namespaces credentials policy proxies previews", "", "F", 54.5},
 	} {
 		var g client.SecurityGrade
 		for _, category := range categories {

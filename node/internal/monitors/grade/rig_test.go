@@ -36,14 +36,14 @@ type cluster struct {
 	log  hclog.Logger
 }
 
-func startCluster(t *testing.T, size int) *cluster {
+func startCluster(t *testing.T, size int, configure ...func(*node.Config)) *cluster {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("sandboxes need root")
 	}
 	log, file, err := node.NewLogger(node.LogConfig{Level: "info", File: filepath.Join(t.TempDir(), "log")})
 	ok(err)
 	t.Cleanup(func() { file.Close() })
-	servers := nodetest.Start(t, size)
+	servers := nodetest.Start(t, size, configure...)
 	host, _ := hosts.Load(servers[size/2].ID())
 	return &cluster{servers[size/2], servers, host.(*feature.Host), log}
 }

@@ -248,6 +248,9 @@ func (s *Service) apply(ctx context.Context, c *pipeline.Caller, a *account, req
 	if a.Disabled || req.ResetMFA || req.SignOut {
 		a.signOut()
 	}
+	if req.SignOut && s.host.State.RequireLevel(fsm.JobSocketLevel, "").Code == fsm.OK {
+		a.SignOuts++
+	}
 	if a.effects.Unlock = req.Unlock || req.ResetMFA || req.Password != nil; a.effects.Unlock {
 		a.Failures, a.Sent = failures{}, nil
 	}

@@ -26,7 +26,7 @@ type entries []entry
 // FeatureLevel keeps from older servers what they would ignore, or could not read.
 func (list entries) FeatureLevel() uint32 {
 	for _, e := range list {
-		if e.Time.slurmForm || e.MaxTime.slurmForm || e.Tmp != "" || e.TimeZone != "" || e.SlurmRules {
+		if e.Time.slurmForm || e.MaxTime.slurmForm || e.Tmp != "" || e.TimeZone != "" || e.SlurmRules || e.Containers || e.JobSocket != nil {
 			return fsm.SlurmLevel
 		}
 	}

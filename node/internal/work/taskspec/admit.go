@@ -56,6 +56,12 @@ func (s *Admitter) Admit(c *pipeline.Caller, spec *fsm.Spec, prefix string) *pro
 	if p := s.admitHostAccount(c, spec, prefix); p != nil {
 		return p
 	}
+	if p := admitChild(c.Task, spec, prefix); p != nil {
+		return p
+	}
+	if p := s.admitJobSocket(c, spec); p != nil {
+		return p
+	}
 	if p := s.admitDigests(c, spec); p != nil {
 		return p
 	}

@@ -40,6 +40,8 @@ var specFields = []specField{
 	{convert: convertKernelLimits, show: showKernelLimits},
 	{convert: convertHostAccount, show: showHostAccount},
 	{convert: convertSlurm, admit: admitSlurm, show: showSlurm},
+	{convert: convertContainers, show: showContainers},
+	{convert: convertJobSocket, show: showJobSocket},
 	{admit: admitInnerMounts},
 	{admit: DeriveNeeds}, // after the fields that give a spec a disk or inputs
 	{convert: convertRetryOptions, show: showRetryOptions},

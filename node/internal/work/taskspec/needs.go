@@ -32,6 +32,9 @@ func DeriveNeeds(s *Admitter, _ string, spec *fsm.Spec, _ string) *problem.Error
 	}
 	if spec.RunAs != nil { // it waits for a node that allows them
 		needs := policy.AccountNeeds(&spec.RunAs.Account, spec.Mounts)
+		if spec.Containers {
+			needs = slices.Insert(needs, 0, fsm.AccountContainers)
+		}
 		spec.Shape.Needs = needs[:min(len(needs), maxPathNeeds)]
 	} else {
 		s.needPaths(spec)

@@ -33,6 +33,7 @@ func Reason(h *feature.Host, task *fsm.TaskView, status attempt.Status) *client.
 				return barred
 			}
 			addPlace(h, task, why)
+			addParent(h.State, task, why)
 		}
 		return why
 	case task.Follows != 0:

@@ -24,6 +24,8 @@ const (
 	recordPageBytes = 4 << 20
 	taskRecordBytes = 320
 	indexBytes      = 16
+	// relayedPageBytes is for a job's socket, whose responses must fit in one frame between nodes.
+	relayedPageBytes = 512 << 10
 
 	// formerRequeueCode is in the record of a Slurm job because 0.11.0's scontrol requeues no job without it.
 	formerRequeueCode = 213
@@ -150,7 +152,11 @@ func (p *recordPage) selects(j *fsm.Job) bool {
 
 // full is false for an empty page, so that every request makes progress.
 func (p *recordPage) full() bool {
-	return p.bytes > recordPageBytes || p.bytes > 0 && time.Now().After(p.deadline)
+	limit := recordPageBytes
+	if p.caller.Task != nil {
+		limit = relayedPageBytes
+	}
+	return p.bytes > limit || p.bytes > 0 && time.Now().After(p.deadline)
 }
 
 // addElements adds a job's elements from a position on, and returns the first that did not fit.

@@ -1,0 +1,27 @@
+package grade
+
+import (
+	"testing"
+
+	"holdfast/client"
+	"holdfast/fsm"
+)
+
+func TestContainersBesideOtherTenants(t *testing.T) {
+	in := func(namespace string, as *fsm.RunAs) *fsm.Spec {
+		return &fsm.Spec{Shape: fsm.Shape{Namespace: namespace}, RunAs: as}
+	}
+	account := &fsm.RunAs{}
+	for other, want := range map[*fsm.Spec]string{
+		in("lab", account): client.CheckPassed, in(home, nil): client.CheckPassed,
+		in("lab", nil): client.CheckFailed, in("other", account): client.CheckFailed,
+	} {
+		v := judge(func() string {
+			requireOneTenant("n1", []*fsm.Spec{in("lab", account), other})
+			return "alone"
+		})
+		if v.Status != want {
+			t.Errorf("beside %+v: %+v", other, v)
+		}
+	}
+}

@@ -1,0 +1,43 @@
+package policy
+
+import (
+	"slices"
+	"testing"
+
+	"holdfast/fsm"
+)
+
+// guards P7
+func TestContainersNeedARule(t *testing.T) {
+	for rules, want := range map[string]bool{
+		``:                                      false,
+		`permit (principal, action, resource);`: false,
+		`permit (principal, action == Action::"attach", resource == Device::"gpu");`:        false,
+		`permit (principal, action == Action::"attach", resource == Device::"containers");`: true,
+	} {
+		if refused := with(t, rules).Check("user:ada", fsm.RoleOperator, &fsm.Spec{Containers: true}); (refused == nil) != want {
+			t.Errorf("%s: %v", rules, refused)
+		}
+	}
+}
+
+// guards P7
+func TestHostDecidesOnContainers(t *testing.T) {
+	ids := []string{"1500"}
+	spec := &fsm.Spec{Containers: true, RunAs: &fsm.RunAs{Account: fsm.HostAccount{Name: "ada", UID: 1500, Group: fsm.HostGroup{ID: 1500}, Home: "/home/ada"}}}
+	for _, offered := range []bool{false, true} {
+		h := new(Host)
+		if err := h.OfferAccounts(AccountOptions{UIDs: ids, GIDs: ids}); err != nil {
+			t.Fatal(err)
+		}
+		if offered {
+			_ = h.OfferContainers() // the check below would fail
+		}
+		if _, err := h.Mounts(spec); (err == nil) != offered || slices.Contains(h.Abilities(), fsm.AccountContainers) != offered {
+			t.Errorf("offered: %t, but %v and %v", offered, err, h.Abilities())
+		}
+	}
+	if new(Host).OfferContainers() == nil {
+		t.Error("containers were offered without any account")
+	}
+}
