@@ -162,7 +162,7 @@ var cliParts = map[string][]string{
 	"slurmcmd":     {"cli", "clispec", "execcmd", "slurm", "taskio"},
 	"snakemakecmd": {"cli", "clispec", "engine", "snakemake", "taskio"},
 	"taskcmd":      {"cli", "clispec", "jobcmd", "taskio", "taskpipe"},
-	"workspacecmd": {"cli", "clispec", "clustercmd", "execcmd", "imagecmd", "sftpserver", "sshbridge", "taskio"},
+	"workspacecmd": {"cli", "clispec", "clustercmd", "execcmd", "imagecmd", "sftpserver", "slurm", "sshbridge", "taskio"},
 
 	// Libraries, which know nothing of flags or terminals.
 	"cromwell":   {},

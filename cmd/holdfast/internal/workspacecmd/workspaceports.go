@@ -70,13 +70,18 @@ func ForwardTaskCmd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "forward TASK [LOCAL:]PORT...", Short: "Forward local TCP ports to a running task", Args: cli.SomeIDs,
 		Long: `Forward local TCP ports to a task's loopback interface, until the task ends or you
-interrupt. Forwarding continues with the task's next attempt.
+interrupt. Forwarding continues with the task's next attempt. TASK can also be the
+ID of a Slurm job, such as 12 or 12_3.
 
 LOCAL 0 takes any free port. Every program and user on this machine can use the
 local port.`,
-		Example: "  holdfast forward t42 6006\n  holdfast forward t42 8080:6006",
+		Example: "  holdfast forward t42 6006\n  holdfast forward t42 8080:6006\n  holdfast forward 12 8888",
 	}
 	return forwardCmd(a, c, func(ctx context.Context, cl *client.Client, id string) (portTarget, error) {
+		id, err := taskOfSlurmJob(ctx, cl, id)
+		if err != nil {
+			return portTarget{}, err
+		}
 		task, err := cl.Get(ctx, id)
 		if err != nil {
 			return portTarget{}, cli.PointToWorkspace(ctx, cl, err, id, "forward")
