@@ -12,23 +12,13 @@ import (
 	"syscall"
 )
 
-// runCommand is one of linkedCommands. A job has no way to the cluster, so they know only the job itself.
-func runCommand(name string, args []string) error {
-	if handled, err := runLocally(name, args, parseEnviron(os.Environ())); handled {
-		return err
-	}
-	err := fmt.Errorf("'%s %s' is not available inside a job: run it where you submit", name, strings.Join(args, " "))
-	onlyReads := name == "scontrol" && slices.Contains(args, "show") || slices.Contains([]string{"squeue", "sacct", "sinfo", "sacctmgr", "sshare"}, name)
-	if onlyReads {
-		return err
-	}
-	return refusal{err}
-}
-
 // runLocally serves the commands that need no server.
 func runLocally(name string, args []string, env environ) (handled bool, err error) {
 	if name == "scancel" && len(args) == 1 && env.isThisJob(args[0]) {
 		return true, stop("cancel")
+	}
+	if name == "salloc" {
+		return true, refuse("salloc is not available: use srun or sbatch")
 	}
 	if name != "scontrol" {
 		return false, nil
@@ -43,8 +33,44 @@ func runLocally(name string, args []string, env environ) (handled bool, err erro
 		return true, showJob(env)
 	case verb == "requeue" && env.isThisJob(topic) && subject == "":
 		return true, requeue()
+	case verb == "update":
+		return updateJob(args, env)
+	case verb == "write" && topic == "batch_script" && env.isThisJob(subject):
+		return true, writeScript(subject, args[len(args)-1])
 	}
 	return false, nil
+}
+
+// updateJob handles the job itself. A new name or comment is bookkeeping, which a job can do without.
+func updateJob(args []string, env environ) (handled bool, err error) {
+	for field, value := range parseEnviron(args) {
+		switch strings.ToLower(field) {
+		case "job", "jobid":
+			handled = env.isThisJob(value) || value != "" && value == env["SLURM_ARRAY_JOB_ID"]
+		case "jobname", "name", "comment", "mailtype", "mailuser":
+		default:
+			err = fmt.Errorf("a job cannot change its %s: see 'holdfast job update'", field)
+		}
+	}
+	if handled && err == nil {
+		fmt.Fprintln(os.Stderr, "scontrol: warning: the update has no effect: a job keeps its name and comment")
+	}
+	return handled, err
+}
+
+// writeScript takes the last argument, which is the job's ID unless a file is named.
+func writeScript(id, file string) error {
+	script, err := os.ReadFile(scriptFile)
+	switch {
+	case err != nil:
+		return err
+	case file == "-":
+		_, err = os.Stdout.Write(script)
+		return err
+	case file == id:
+		file = "slurm-" + id + ".sh"
+	}
+	return os.WriteFile(file, script, 0o666)
 }
 
 func (e environ) isThisJob(id string) bool {

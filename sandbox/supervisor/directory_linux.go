@@ -22,6 +22,7 @@ const (
 // srunStub waits for a step's turn, in less memory than a Go process needs. The supervisor reads its
 // arguments and variables in /proc. With -p, the shell ignores the user's functions and BASH_ENV.
 const srunStub = `#!/bin/bash -p
+case $1 in -V | --version | -h | --help) exec -a srun ` + Program + ` "$1" ;; esac
 unset TMOUT
 turn=` + turnPrefix + `$$
 [[ -p $turn ]] || /usr/bin/mkfifo -m 600 $turn

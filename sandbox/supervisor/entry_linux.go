@@ -17,7 +17,10 @@ func init() {
 		exit("slurmstepd", runProgram(os.Args[1], os.Args[2:]))
 	case len(os.Args) > 0 && slices.Contains(linkedCommands, path.Base(os.Args[0])) && inJob():
 		name := path.Base(os.Args[0])
-		exit(name, runCommand(name, os.Args[1:]))
+		handled, err := runLocally(name, os.Args[1:], parseEnviron(os.Environ()))
+		if handled { // otherwise the whole binary starts, and uses the job's socket
+			exit(name, err)
+		}
 	}
 }
 
@@ -60,7 +63,7 @@ func exit(program string, err error) {
 	}
 	message := fmt.Sprintf("%s: error: %v", program, err)
 	if _, refused := errors.AsType[refusal](err); refused {
-		_ = tell("refused", message) // without a supervisor, the job is ending anyway
+		FailJob(message)
 	}
 	fmt.Fprintln(os.Stderr, message)
 	os.Exit(1)

@@ -123,11 +123,11 @@ func (e environ) export(list string, node environ) {
 func (e environ) limitThreads(cpus int, node environ) {
 	for _, name := range []string{"OMP_NUM_THREADS", "GOMAXPROCS", "PYTHON_CPU_COUNT"} {
 		if e.has(name) && e[name] == node[name] {
-			e[name] = strconv.Itoa(cpus)
+			e.setDefault(name, strconv.Itoa(cpus))
 		}
 	}
 	const java, count = "JAVA_TOOL_OPTIONS", "-XX:ActiveProcessorCount="
 	if e.has(java) && e[java] == node[java] {
-		e[java] = strings.Replace(e[java], count+node["SLURM_CPUS_ON_NODE"], count+strconv.Itoa(cpus), 1)
+		e.setDefault(java, strings.Replace(e[java], count+node["SLURM_CPUS_ON_NODE"], count+strconv.Itoa(cpus), 1))
 	}
 }

@@ -52,6 +52,9 @@ type Settings struct {
 	Umask       int              `json:"umask,omitempty"`
 	Limits      Limits           `json:"limits,omitzero"`
 
+	// Links maps the targets of the mounts that stand for a link of the host to their sources.
+	Links map[string]string `json:"links,omitempty"`
+
 	// These are from --signal.
 	Signal        string `json:"signal,omitempty"`
 	SignalTarget  string `json:"signal_target,omitempty"` // steps or batch

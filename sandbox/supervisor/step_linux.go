@@ -36,6 +36,7 @@ func runStep(descriptor string, words []string) error {
 	if s.given.has("time") {
 		fmt.Fprintln(os.Stderr, "srun: warning: only the job's time limit applies")
 	}
+	s.grace = settings.Grace
 	return s.run(s.environ(id, caller, parseEnviron(node)), caller["PATH"])
 }
 
@@ -45,37 +46,34 @@ func (s *step) environ(id int, caller, node environ) environ {
 	list := cmp.Or(s.given["export"], env["SRUN_EXPORT_ENV"], env["SLURM_EXPORT_ENV"], "ALL")
 	env.export(list, node)
 	hasOneTasksCPUs := env.has("SLURM_CPUS_PER_TASK") && number(node["SLURM_NTASKS"]) > 1
-	if s.ownCPUs || hasOneTasksCPUs {
+	if s.tasks > 1 {
+		s.shareAmongTasks(env, node)
+	} else if s.ownCPUs || hasOneTasksCPUs {
 		env["SLURM_CPUS_PER_TASK"] = strconv.Itoa(s.cpus)
 		env.limitThreads(s.cpus, node)
-		maps.Copy(env, parseEnviron(SplitExport(list)))
 	}
+	maps.Copy(env, parseEnviron(SplitExport(list)))
 	env[stepMark(id)], env["SLURM_STEP_NUM_NODES"], env["SLURM_STEP_NODELIST"] = "1", "1", env["SLURM_JOB_NODELIST"]
 	env.set("SLURM_STEP_ID SLURM_STEPID", strconv.Itoa(id))
 	env.set("SLURM_NTASKS SLURM_NPROCS SLURM_TASKS_PER_NODE SLURM_STEP_NUM_TASKS SLURM_STEP_TASKS_PER_NODE", strconv.Itoa(s.tasks))
 	return env
 }
 
-// run starts the step's task. Without --label, that replaces this process, so a running step costs nothing.
+// run starts the step's tasks. A single one without --label replaces this process, so such a step costs nothing.
 func (s *step) run(env environ, callersPath string) error {
 	dir := s.given["chdir"]
 	if _, err := os.Stat(dir + "/"); err != nil {
 		return refuse("%s is not a directory", dir)
 	}
+	if s.tasks > 1 {
+		return s.runTasks(env, callersPath)
+	}
 	files, err := s.streams(env).open(env)
 	if err != nil {
 		return err
 	}
-	if dir != "" {
-		if err := os.Chdir(dir); err != nil {
-			return err
-		}
-		env["PWD"], _ = os.Getwd()
-	}
-	// As in Slurm, a program in the working directory comes before the PATH.
-	s.command[0] = findProgram(s.command[0], ".")
-	if !env.has("PATH") {
-		s.command[0] = findProgram(s.command[0], callersPath)
+	if err := s.enter(env, callersPath); err != nil {
+		return err
 	}
 	if s.given.has("label") {
 		return runLabelled(s.command, env, files)
@@ -88,14 +86,36 @@ func (s *step) run(env environ, callersPath string) error {
 	return becomeTask(s.command, env)
 }
 
-// runLabelled stays to wait for the command's last line, and passes its own signals on. SIGURG is Go's own.
+// enter changes to the step's directory, and finds its program.
+func (s *step) enter(env environ, callersPath string) error {
+	if dir := s.given["chdir"]; dir != "" {
+		if err := os.Chdir(dir); err != nil {
+			return err
+		}
+		env["PWD"], _ = os.Getwd()
+	}
+	// As in Slurm, a program in the working directory comes before the PATH.
+	s.command[0] = findProgram(s.command[0], ".")
+	if !env.has("PATH") {
+		s.command[0] = findProgram(s.command[0], callersPath)
+	}
+	return nil
+}
+
+// relayedSignals are those that srun passes on. SIGURG is Go's own.
+func relayedSignals() <-chan os.Signal {
+	signals := make(chan os.Signal, 16)
+	signal.Notify(signals, unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGABRT, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGTERM, unix.SIGXCPU)
+	return signals
+}
+
+// runLabelled stays to wait for the command's last line, and passes its own signals on.
 func runLabelled(command []string, env environ, files [3]*os.File) error {
 	lines, output, err := os.Pipe()
 	if err != nil {
 		return err
 	}
-	signals := make(chan os.Signal, 16)
-	signal.Notify(signals, unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGABRT, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGTERM, unix.SIGXCPU)
+	signals := relayedSignals()
 	// In a process group of its own, the command gets a signal to the whole job only once. It could not read a terminal there.
 	_, err = unix.IoctlGetTermios(int(files[0].Fd()), unix.TCGETS)
 	ownGroup := err != nil

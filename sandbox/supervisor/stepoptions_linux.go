@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // stepOptions are those of srun inside a job. Each has its spellings, and then "=" if it needs a value or "?" if it may have one.
@@ -77,6 +78,10 @@ type step struct {
 	cpus     int  // of each task
 	ownCPUs  bool // it names them itself
 	overlaps bool // it need not wait for CPUs
+
+	// These are for several tasks.
+	gpus  []string      // by rank; see gpusOf
+	grace time.Duration // the job's
 }
 
 // parseStep takes the variables of srun's caller, and the job's devices.
@@ -90,14 +95,23 @@ func parseStep(words []string, env environ, devices map[string]int64) (*step, er
 	}
 	tasks := cmp.Or(given["ntasks"], given["ntasks-per-node"], env["SLURM_NTASKS"], "1")
 	nodes, _, _ := strings.Cut(cmp.Or(given["nodes"], "1"), "-")
-	if tasks != "1" || nodes != "1" {
-		return nil, fmt.Errorf("%s would run as %s task(s) on %s node(s), and srun can start only one: use mpirun for MPI, or srun --ntasks=1", command[0], tasks, nodes)
+	perNode := number(given["ntasks-per-node"])
+	if nodes != "1" || perNode > 0 && number(tasks) > perNode {
+		return nil, fmt.Errorf("%s would run on several nodes, and a job has only one", command[0])
+	}
+	if number(tasks) < 1 || number(tasks) > maxTasks {
+		return nil, fmt.Errorf("the step asks for %q tasks: want 1 to %d", tasks, maxTasks)
 	}
 	own := cmp.Or(given["cpus-per-task"], env["SRUN_CPUS_PER_TASK"])
 	cpus := cmp.Or(own, env["SLURM_CPUS_PER_TASK"], "1")
 	s := &step{given: given, command: command, tasks: number(tasks), cpus: number(cpus), ownCPUs: own != ""}
 	if s.cpus < 1 || s.cpus > number(env["SLURM_CPUS_ON_NODE"]) {
 		return nil, fmt.Errorf("the job has %s CPU(s), and the step asks for %s", env["SLURM_CPUS_ON_NODE"], cpus)
+	}
+	if s.tasks > 1 {
+		if err := s.fitTasks(env); err != nil {
+			return nil, err
+		}
 	}
 	nested := env.has("SLURM_STEP_ID") // it would wait for itself
 	s.overlaps = nested || given.has("overlap") || given.has("overcommit")

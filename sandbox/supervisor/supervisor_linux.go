@@ -71,6 +71,9 @@ func (s *supervisor) start() (err error) {
 	if s.control, err = fillDir(s.Payload); err != nil {
 		return err
 	}
+	if err := s.env.writeDefaults(s.Environ); err != nil {
+		return err
+	}
 	s.adopt()
 	// With a disk, the task has a /work of its own. Results that were meant for the site's would vanish there.
 	const writable = 2

@@ -11,13 +11,13 @@ import (
 const (
 	honoured = `job-name|J= output|o= error|e= input|i= open-mode= chdir|workdir|D= partition|p= time|t= comment=
 		mem= mem-per-cpu= mem-per-gpu= tmp= nodes|N= ntasks|n= ntasks-per-node|tasks-per-node= cpus-per-task|c= mincpus= exclusive
-		gres= gpus|G= gpus-per-node= gpus-per-task= cpus-per-gpu= constraint|C= nodelist|w= exclude|x=
+		gres= gpus|G= gpus-per-node= gpus-per-task= gpu-bind= cpus-per-gpu= constraint|C= nodelist|w= exclude|x=
 		dependency|d= kill-on-invalid-dep= begin|b= hold|H nice signal= requeue no-requeue export= quiet|Q verbose|v version|V`
 
 	// ignored options cannot change a job's results.
 	ignored = `mail-type= mail-user= account|A= qos|q= reservation= wckey= licenses|L= clusters|cluster|M= cluster-constraint= prefer= priority=
 		time-min= hint= threads-per-core= ntasks-per-core= ntasks-per-socket= sockets-per-node= cores-per-socket= extra-node-info|B=
-		distribution|m= cpu-freq= gpu-bind= gpu-freq= mem-bind= gres-flags= switches= contiguous no-kill|k oversubscribe|share|s overcommit|O
+		distribution|m= cpu-freq= gpu-freq= mem-bind= gres-flags= switches= contiguous no-kill|k oversubscribe|share|s overcommit|O
 		acctg-freq= propagate get-user-env spread-job use-min-nodes wait-all-nodes= network= mcs-label= delay-boot= power= reboot
 		core-spec|S= thread-spec= profile=`
 
@@ -27,7 +27,7 @@ const (
 	// SbatchOptions are those of sbatch and of directives.
 	SbatchOptions = honoured + " " + ignored + " " + unsupported + " array|a= wrap= parsable wait|W test-only ignore-pbs"
 	// SrunOptions are those of srun outside a job.
-	SrunOptions = honoured + " " + ignored + " " + unsupported + " pty unbuffered|u mpi= cpu-bind= kill-on-bad-exit|K exact overlap preserve-env|E"
+	SrunOptions = honoured + " " + ignored + " " + unsupported + " pty label|l unbuffered|u mpi= cpu-bind= kill-on-bad-exit|K exact overlap preserve-env|E"
 )
 
 // inputVariables gives the option that each variable with the prefix SBATCH_ sets.

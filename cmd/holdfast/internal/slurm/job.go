@@ -151,6 +151,7 @@ func (b *builder) build() *client.JobSpec {
 	b.choosePriority()
 	b.choosePaths()
 	b.chooseDisk()
+	b.chooseGrants()
 	if b.err != nil {
 		return nil // before the requests for dependencies
 	}
@@ -210,6 +211,9 @@ func (b *builder) checkScript() {
 	default:
 		b.warnings = append(b.warnings, foreign.Error())
 	}
+	if b.Cluster.Supervised { // its srun starts several tasks
+		return
+	}
 	lines := strings.Split(b.Script.Text, "\n")
 	for i, line := range lines {
 		mayBeSkipped := strings.Contains(line, "<<") || strings.HasPrefix(line, "exit") || strings.Contains(line, "SLURM_NTASKS=")
@@ -260,7 +264,7 @@ func (b *builder) checkReplacedPath() {
 
 // tasksOfStep returns 0 if only running the script can tell.
 func (b *builder) tasksOfStep(words []string) int64 {
-	options, rest, err := NewParser(SrunOptions+" label|l").Parse(words, false)
+	options, rest, err := NewParser(SrunOptions).Parse(words, false)
 	mayBeOptions := len(rest) == 0 || strings.ContainsAny(rest[0], "$`") && !strings.Contains(rest[0], "/")
 	if err != nil || mayBeOptions {
 		return 0

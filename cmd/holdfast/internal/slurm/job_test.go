@@ -127,7 +127,9 @@ func TestOnlyACertainLaunchOfSeveralTasksIsRefused(t *testing.T) {
 		"if false; then\n  srun solve\nfi":  false,
 		"mpirun ./solve # not srun ./solve": false,
 	} {
-		_, _, err := jobOf("#SBATCH -n 4\n" + body)
+		s, _ := submission("#SBATCH -n 4\n" + body)
+		s.Cluster.Supervised = false // from level 12, srun starts them
+		_, _, err := s.Job()
 		if (err != nil) != refused || refused && !strings.HasPrefix(err.Error(), "job.sh:3: srun") {
 			t.Errorf("%q: got %v", body, err)
 		}

@@ -44,7 +44,7 @@ func quote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\'
 
 // pack puts all that is private into the step's secrets.
 func (b *builder) pack() {
-	p := &supervisor.Payload{Settings: b.settings, Arguments: b.Arguments, Environ: b.exported()}
+	p := &supervisor.Payload{Settings: b.settings, Arguments: b.launch(), Environ: b.exported()}
 	p.Interactive, p.Umask, p.Limits = b.Interactive, b.Umask, b.Limits
 	p.Preemptible, p.Devices, p.Grace = b.step.Preemptible, b.step.Devices, time.Duration(b.step.Timeouts.Grace)
 	b.checkSearchPath(p.Environ)

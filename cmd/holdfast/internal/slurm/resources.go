@@ -51,9 +51,6 @@ func (b *builder) countTasks() {
 	if perNode > 0 && b.tasks > perNode {
 		b.check(o, fmt.Errorf("%d tasks with %d per node need several nodes, but %s", b.tasks, perNode, oneNode))
 	}
-	if b.Interactive && b.tasks > 1 {
-		b.check(o, errors.New("srun starts only one task: use --cpus-per-task, and mpirun for MPI"))
-	}
 	b.env["SLURM_TASKS_PER_NODE"] = itoa(b.tasks)
 	if given || b.Interactive {
 		b.env["SLURM_NTASKS"], b.env["SLURM_NPROCS"] = itoa(b.tasks), itoa(b.tasks)
@@ -110,6 +107,9 @@ func (b *builder) chooseDevices() {
 	}
 	if !hasGres && !b.Options.Has("gpus-per-task", "gpus-per-node", "gpus") && b.partition.GPUs > 0 {
 		b.step.Devices["gpu"] = int64(b.partition.GPUs)
+	}
+	if binding := b.Options.Value("gpu-bind"); binding != "" {
+		b.env["SLURM_GPU_BIND"] = binding
 	}
 	if gpus := b.step.Devices["gpu"]; gpus > 0 {
 		b.env["SLURM_GPUS_ON_NODE"] = itoa(gpus)

@@ -199,7 +199,7 @@ func (in *invocation) scontrol(ctx context.Context) error {
 	case verb == "requeue":
 		act = in.requeue
 	default:
-		return errors.New("want ping, hold, release, requeue, or show with job, node, partition, config or hostnames; see also 'holdfast job update'")
+		return errVerb
 	}
 	refs, err := in.refs(ids)
 	if err != nil {

@@ -47,7 +47,7 @@ the script's #SBATCH lines. An option that cannot be honoured is refused if it w
 the result, and otherwise gives a warning.
 
 ` + resourceHelp + `
-  -n, --ntasks N            reserve CPUs for N tasks, on one node
+  -n, --ntasks N            tasks for srun or mpirun, on one node
   -a, --array INDEXES       as in 1-100%10
       --signal [B:]SIG@SECONDS   before the time limit, and at a preemption
       --wrap COMMAND        instead of a script
@@ -165,7 +165,7 @@ func readScriptFrom(name string, r io.Reader) (*slurm.Script, error) {
 
 // plan connects, completes a submission with what this machine and the cluster know, and returns its job.
 func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *client.JobSpec, warnings []string, err error) {
-	if s.Dir, err = resolveDir("."); err != nil {
+	if s.Dir, err = in.hostDir("."); err != nil {
 		return nil, nil, err
 	}
 	if !strings.HasPrefix(s.Dir, "/") {
@@ -174,7 +174,10 @@ func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *clie
 	s.Host, _ = os.Hostname() // only for SLURM_SUBMIT_HOST
 	s.Home, _ = in.Env("HOME")
 	s.UID, s.GID, s.Limits = os.Getuid(), os.Getegid(), supervisor.InheritedLimits()
-	s.Umask, s.Environ, s.Resolve = umask(), os.Environ(), resolveDir
+	s.Umask, s.Environ, s.Resolve = umask(), os.Environ(), in.hostDir
+	if in.self != nil {
+		s.Environ = in.self.Environ
+	}
 	var loginErr error
 	s.LoginEnviron = func() (environ []string) {
 		environ, loginErr = in.loginEnviron(ctx)
@@ -194,6 +197,10 @@ func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *clie
 	}
 	if loginErr != nil {
 		warnings = append(warnings, loginErr.Error())
+	}
+	if in.self != nil { // the server adds what its parent hides
+		spec.Steps[0].HostAccount = true
+		return spec, warnings, nil
 	}
 	clispec.UseHostAccount(&spec.Steps[0].TaskSpec)
 	data := in.localData()
@@ -279,7 +286,7 @@ func (in *invocation) namesakes(ctx context.Context, name string) (ids []string,
 // awaitEnd exits with the highest code of a job's elements, or with 1 if one did not complete otherwise.
 func (in *invocation) awaitEnd(ctx context.Context, id string) error {
 	rows, err := taskio.Persist(ctx, in.App, id, func() ([]slurm.Row, error) {
-		if _, err := in.api.WaitJob(ctx, id, nil); err != nil {
+		if err := in.waitJob(ctx, id); err != nil {
 			return nil, err
 		}
 		return in.rowsOf(ctx, slurm.Ref{Job: slurm.Number(id)})

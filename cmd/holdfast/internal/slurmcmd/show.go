@@ -56,7 +56,7 @@ func (in *invocation) squeue(ctx context.Context) error {
 	if len(refs) == 0 {
 		query.Since = time.Now().Add(-recent)
 	}
-	rows, err := in.rows(ctx, refs, query, in.given.Has("array"))
+	rows, err := in.listedRows(ctx, refs, query)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (in *invocation) sacct(ctx context.Context) error {
 		return err
 	}
 	query := client.JobRecordFilter{Since: start, Mine: len(refs) == 0 && !in.given.Has("user", "allusers")}
-	rows, err := in.rows(ctx, refs, query, in.given.Has("array"))
+	rows, err := in.listedRows(ctx, refs, query)
 	if err != nil {
 		return err
 	}

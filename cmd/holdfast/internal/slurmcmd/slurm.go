@@ -17,6 +17,7 @@ import (
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/sandbox/supervisor"
 )
 
 const (
@@ -100,7 +101,7 @@ func (c command) cobra(a *cli.App) *cobra.Command {
 		PersistentPreRunE: func(*cobra.Command, []string) error { return nil }, // the root's checks are for holdfast's flags
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in := &invocation{App: a, command: c}
-			return in.report(cmd.Context(), in.start(cmd, args))
+			return in.report(cmd.Context(), in.judgeInJob(in.start(cmd, args)))
 		},
 	}
 }
@@ -112,18 +113,24 @@ type invocation struct {
 
 	given slurm.Options
 	words []string
-	api   *client.Client // set by connect
+	api   *client.Client   // set by connect
+	self  *supervisor.Self // nil outside a job
 
 	toldWait atomic.Bool
 }
 
 func (in *invocation) start(cmd *cobra.Command, args []string) (err error) {
-	if _, inJob := in.Env("HOLDFAST_TASK_ID"); inJob {
+	if in.self, err = supervisor.ReadSelf(); err != nil {
+		return err
+	}
+	if _, inJob := in.Env("HOLDFAST_TASK_ID"); inJob && in.self == nil {
 		if err := execInJob(slurm.Dir+"/bin/"+in.name(), args); !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 	}
-	debug.SetGCPercent(gcPercent)
+	if in.self == nil { // a job may have little memory
+		debug.SetGCPercent(gcPercent)
+	}
 	options := in.options + " " + connectionOptions
 	if !strings.Contains(options, "profile=") {
 		options += " profile="
@@ -183,7 +190,7 @@ func (in *invocation) report(ctx context.Context, err error) error {
 		message = "Slurm's commands need holdfast 0.11.0 or later, and the server is older"
 	}
 	fmt.Fprintf(in.Err, "%s: error: %s\n", in.name(), cli.Clean(message))
-	if hint := in.Hint(err); hint != "" {
+	if hint := in.Hint(err); hint != "" && in.self == nil {
 		fmt.Fprintln(in.Err, hint)
 	}
 	return cli.Silently(cli.ExitFailure)
@@ -211,6 +218,9 @@ func sharesPipe(a, b *os.File) bool {
 }
 
 func (in *invocation) connect() error {
+	if in.self != nil {
+		return in.connectInJob()
+	}
 	cfg, err := in.ClientConfig()
 	if err != nil {
 		return err

@@ -24,11 +24,12 @@ var startPace = poll.Pace{Min: 5 * time.Millisecond, Max: 500 * time.Millisecond
 
 func srun() command {
 	return command{
-		use: "srun [OPTION...] COMMAND [ARGUMENT...]", short: "Run one task as a job, with your input and output",
+		use: "srun [OPTION...] COMMAND [ARGUMENT...]", short: "Run a command as a job, with your input and output",
 		long: `It exits with the command's code. Ctrl-C or a lost connection ends the job.
 Inside a batch script, srun runs its command there as a step.
 
       --pty                 run it in a terminal
+  -n, --ntasks N            start N copies on one node; -l labels their lines, and -K stops all if one fails
 ` + resourceHelp,
 		example: "  holdfast slurm srun -c 4 make test\n  holdfast slurm srun --gpus 1 --pty bash",
 		options: slurm.SrunOptions, attempts: writeAttempts, run: (*invocation).srun,

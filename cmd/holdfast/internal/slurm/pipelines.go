@@ -1,0 +1,72 @@
+package slurm
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// chooseGrants needs the mounts.
+func (b *builder) chooseGrants() {
+	// With a writable home, a job can already act as its owner at their next login.
+	byDefault := b.Cluster.Supervised && cmp.Or(b.partition.Home, "rw") == "rw"
+	b.step.JobSocket = *cmp.Or(b.partition.JobSocket, &byDefault)
+	b.step.Containers = b.partition.Containers
+	if name := b.firstNamed("apptainer", "singularity"); name != "" && !b.step.Containers {
+		b.cautions = append(b.cautions, fmt.Sprintf("%s cannot start in partition %s: choose one that has containers, or see docs/run/slurm-pipelines.md#apptainer", name, b.partition.Name))
+	}
+	if name := b.firstNamed("sbatch", "squeue"); name != "" && b.Cluster.Supervised && !b.step.JobSocket {
+		b.cautions = append(b.cautions, fmt.Sprintf("%s cannot reach other jobs from inside partition %s: choose one that has job_socket", name, b.partition.Name))
+	}
+	b.settings.Links = map[string]string{}
+	for _, m := range b.step.Mounts {
+		if m.Source != m.Target {
+			b.settings.Links[m.Target] = m.Source
+		}
+	}
+}
+
+// firstNamed returns the first of some programs that the job names outside a comment, or "".
+func (b *builder) firstNamed(programs ...string) string {
+	text := strings.Join(b.Arguments, " ")
+	if b.Script != nil {
+		text = b.Script.Text
+	}
+	for line := range strings.Lines(text) {
+		code, _, _ := strings.Cut(" "+strings.TrimSpace(line), " #")
+		for word := range strings.FieldsFuncSeq(code, func(r rune) bool { return strings.ContainsRune(" \t;|&()`'\"=", r) }) {
+			if name := word[strings.LastIndexAny(word, "/-")+1:]; slices.Contains(programs, name) {
+				return name
+			}
+		}
+	}
+	return ""
+}
+
+// launch returns the arguments of the job. An interactive one of several tasks passes them to its own srun.
+func (b *builder) launch() []string {
+	if !b.Interactive || b.tasks == 1 && !b.Options.Has("label") {
+		return b.Arguments
+	}
+	switch o, _ := b.Options.Last("ntasks", "ntasks-per-node", "label"); {
+	case !b.Cluster.Supervised:
+		b.check(o, errOldCluster)
+	case b.Options.Has("pty"):
+		b.check(o, errors.New("cannot be combined with --pty: ask for the CPUs with --cpus-per-task, and use srun in that shell"))
+	}
+	words := []string{Dir + "/bin/srun"}
+	for _, flag := range []string{"label", "unbuffered", "kill-on-bad-exit"} {
+		if o, ok := b.Options.Last(flag); ok {
+			words = append(words, Option{Name: flag, Value: o.Value}.String())
+		}
+	}
+	for _, stream := range [][2]string{{"input", "SLURM_JOB_STDIN"}, {"output", "SLURM_JOB_STDOUT"}, {"error", "SLURM_JOB_STDERR"}} {
+		if pattern := b.env[stream[1]]; pattern != "" {
+			words = append(words, "--"+stream[0]+"="+pattern)
+			delete(b.env, stream[1])
+		}
+	}
+	return slices.Concat(words, []string{"--"}, b.Arguments)
+}

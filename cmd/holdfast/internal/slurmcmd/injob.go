@@ -1,0 +1,132 @@
+package slurmcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"holdfast/client"
+	"holdfast/client/poll"
+	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/sandbox/supervisor"
+)
+
+const (
+	errNoSocket slurmError = "other jobs cannot be reached from inside this one: run the command where you submit, or choose a partition that has job_socket"
+	errVerb     slurmError = "want ping, hold, release, requeue, or show with job, node, partition, config or hostnames; see also 'holdfast job update'"
+)
+
+// childPace is how often a job asks whether one that it waits for has ended.
+var childPace = poll.Pace{Min: 50 * time.Millisecond, Max: 5 * time.Second}
+
+func hasSocket() bool {
+	_, err := os.Stat(client.JobSocketPath)
+	return err == nil
+}
+
+// noSocket fails each request, so that what needs none still works.
+type noSocket struct{}
+
+func (noSocket) RoundTrip(*http.Request) (*http.Response, error) { return nil, errNoSocket }
+
+// connectInJob waits out any outage: a script would take a failed squeue for an empty queue.
+func (in *invocation) connectInJob() (err error) {
+	cfg := client.Config{UnixSocket: client.JobSocketPath, OnRetry: in.tellWait, Retry: client.Retries{Attempts: math.MaxInt32}}
+	if !hasSocket() {
+		cfg.Retry.Attempts = 1
+		in.api, err = client.NewWithTransport(cfg, noSocket{})
+		return err
+	}
+	if in.verb() == "ping" {
+		cfg.Retry.Attempts = readAttempts
+	}
+	in.api, err = client.New(cfg)
+	return err
+}
+
+// verb returns that of scontrol, or the name of another command.
+func (in *invocation) verb() string {
+	if in.name() == "scontrol" && len(in.words) > 0 {
+		return strings.ToLower(in.words[0])
+	}
+	return in.name()
+}
+
+// isRefusal reports whether a job lacks the right to a request.
+func isRefusal(err error) bool {
+	p, answered := errors.AsType[*client.Problem](err)
+	return errors.Is(err, errNoSocket) || answered && (p.Status == http.StatusUnauthorized || p.Status == http.StatusForbidden)
+}
+
+// judgeInJob fails the job after an error that Slurm would not have given. Its script may not look
+// for one, and would go on without the work, or before other jobs have finished.
+func (in *invocation) judgeInJob(err error) error {
+	if in.self == nil || err == nil {
+		return err
+	}
+	_, requestFailed := errors.AsType[*client.CallError](err)
+	if errors.Is(err, errNoSocket) {
+		err = errNoSocket
+	}
+	fails := false
+	switch in.verb() {
+	case "squeue", "sacct":
+		info, statErr := os.Stdout.Stat()
+		readByProgram := statErr == nil && info.Mode().Type() == os.ModeNamedPipe
+		fails = requestFailed && readByProgram && (hasSocket() || in.given.Has("jobs"))
+	case "show", "ping", "sinfo", "sacctmgr", "sshare":
+	default:
+		fails = isRefusal(err) || errors.Is(err, errVerb) || !hasSocket()
+	}
+	if fails {
+		supervisor.FailJob(fmt.Sprintf("%s: error: %v", in.name(), err))
+	}
+	return err
+}
+
+// listedRows is rows for squeue and sacct, with which a job can always list itself.
+func (in *invocation) listedRows(ctx context.Context, refs []slurm.Ref, f client.JobRecordFilter) ([]slurm.Row, error) {
+	rows, err := in.rows(ctx, refs, f, in.given.Has("array"))
+	if in.self != nil && isRefusal(err) {
+		if own, ok := slurm.OwnRows(in.self, refs); ok {
+			return own, nil
+		}
+	}
+	return rows, err
+}
+
+// hostDir is resolveDir that also follows the host's links, where a job has mounts in their place.
+func (in *invocation) hostDir(dir string) (string, error) {
+	dir, err := resolveDir(dir)
+	if in.self == nil {
+		return dir, err
+	}
+	for link, real := range in.self.Links {
+		if strings.HasPrefix(dir+"/", link+"/") {
+			return real + dir[len(link):], nil
+		}
+	}
+	return dir, err
+}
+
+// waitJob polls inside a job, whose socket holds no request open.
+func (in *invocation) waitJob(ctx context.Context, id string) error {
+	if in.self == nil {
+		_, err := in.api.WaitJob(ctx, id, nil)
+		return err
+	}
+	for began := time.Now(); ; {
+		job, err := in.api.Job(ctx, id)
+		if err != nil || job.Terminal() {
+			return err
+		}
+		if err := childPace.Sleep(ctx, time.Since(began)); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,105 @@
+package supervisor
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+)
+
+// maxTasks is Slurm's default MaxTasksPerNode.
+const maxTasks = 512
+
+// withoutPMIx makes Open MPI 4 and 5, which need PMIx, fail and print the advice. Each
+// task would otherwise run as rank 0 of 1, and succeed.
+const (
+	withoutPMIx    = "OMPI_MCA_pmix OMPI_MCA_pml"
+	adviceOnMpirun = "start-it-with-mpirun-instead-of-srun"
+)
+
+// fitTasks checks that the job has CPUs and GPUs for each of several tasks.
+func (s *step) fitTasks(env environ) error {
+	total := number(env["SLURM_CPUS_ON_NODE"])
+	if !s.ownCPUs {
+		s.cpus = max(1, min(s.cpus, total/s.tasks))
+	}
+	switch {
+	case s.tasks*s.cpus > total && !s.given.has("overcommit"):
+		return fmt.Errorf("the job has %d CPU(s), and the step asks for %d tasks with %d each: ask sbatch for them with --ntasks", total, s.tasks, s.cpus)
+	case s.given.has("pty"):
+		return fmt.Errorf("--pty is for one task, and the step has %d: add --ntasks=1", s.tasks)
+	}
+	for rank := range s.tasks {
+		gpus, err := s.gpusOf(rank, env)
+		if err != nil {
+			return err
+		}
+		s.gpus = append(s.gpus, gpus)
+	}
+	return nil
+}
+
+// gpusOf returns a task's CUDA_VISIBLE_DEVICES, or "" if it sees all of the job's GPUs.
+func (s *step) gpusOf(rank int, env environ) (string, error) {
+	perTask := cmp.Or(s.given["gpus-per-task"], env["SLURM_GPUS_PER_TASK"])
+	binding := cmp.Or(s.given["gpu-bind"], env["SLURM_GPU_BIND"], "per_task:"+perTask[strings.LastIndex(perTask, ":")+1:])
+	kind, value, _ := strings.Cut(strings.TrimPrefix(binding, "verbose,"), ":")
+	visible := env["CUDA_VISIBLE_DEVICES"]
+	all := strings.Split(visible, ",")
+	first, count := 0, 1
+	switch n := min(number(value), maxTasks); {
+	case visible == "", kind == "none", kind == "closest", kind == "per_task" && n == 0:
+		return "", nil
+	case kind == "per_task" && n > 0:
+		first, count = rank*n, n
+	case kind == "single" && n > 0:
+		first = rank / n % len(all)
+	case kind == "map_gpu" && strings.Trim(value, "0123456789,") == "":
+		indexes := strings.Split(value, ",")
+		first = min(number(indexes[rank%len(indexes)]), len(all))
+	default:
+		return "", fmt.Errorf("--gpu-bind=%s: want none, closest, per_task:N, single:N or map_gpu:LIST", binding)
+	}
+	if first+count > len(all) {
+		return "", fmt.Errorf("the job has %d GPU(s), which leaves too few for task %d: ask sbatch for more, or share them with --gpu-bind=none", len(all), rank)
+	}
+	return strings.Join(all[first:first+count], ","), nil
+}
+
+// shareAmongTasks divides the pools and heaps that still have the node's default for the whole job.
+func (s *step) shareAmongTasks(env, node environ) {
+	cpus := s.cpus
+	if s.ownCPUs || env.has("SLURM_CPUS_PER_TASK") {
+		env["SLURM_CPUS_PER_TASK"] = strconv.Itoa(cpus)
+	} else {
+		cpus = max(1, number(node["SLURM_CPUS_ON_NODE"])/max(s.tasks, number(node["SLURM_NTASKS"])))
+	}
+	heaps := map[string]string{"JAVA_TOOL_OPTIONS": "-XX:MaxRAM=", "NODE_OPTIONS": "--max-old-space-size=", "GOMEMLIMIT": ""}
+	maps.DeleteFunc(heaps, func(name, _ string) bool { return env[name] != node[name] })
+	env.limitThreads(cpus, node)
+	for name, option := range heaps {
+		before, after, _ := strings.Cut(env[name], option)
+		rest := strings.TrimLeft(after, "0123456789")
+		if size := number(after[:len(after)-len(rest)]); size > 0 {
+			env.setDefault(name, before+option+strconv.Itoa(max(1, size/s.tasks))+rest)
+		}
+	}
+}
+
+// rankEnviron returns the variables of one of several tasks.
+func (s *step) rankEnviron(rank int, step environ) environ {
+	env := maps.Clone(step)
+	env.set("SLURM_PROCID SLURM_LOCALID PMI_RANK", strconv.Itoa(rank))
+	var ranks []string
+	for other := range s.tasks {
+		ranks = append(ranks, strconv.Itoa(other))
+	}
+	env["SLURM_GTIDS"], env["SLURM_LAUNCH_NODE_IPADDR"] = strings.Join(ranks, ","), "127.0.0.1"
+	env["PMI_SIZE"] = strconv.Itoa(s.tasks)
+	env.set(withoutPMIx, adviceOnMpirun)
+	if s.gpus[rank] != "" {
+		env["CUDA_VISIBLE_DEVICES"] = s.gpus[rank]
+	}
+	return env
+}
