@@ -114,9 +114,14 @@ func userOfSlurm(t *testing.T, ctx context.Context, cpus int) *slurmUser {
 func userOfHoldfast(t *testing.T, ctx context.Context, nodes, cpus int, others ...client.Partition) (*slurmUser, *cluster.Cluster) {
 	u := newSlurmUser(t)
 	id := strconv.Itoa(slurmUID)
+	var paths []string
+	for _, p := range others {
+		paths = append(paths, p.Paths...)
+	}
 	c := start(t, ctx, cluster.Options{Nodes: nodes, Env: []string{
 		calm, "HOLDFAST_CPU_MILLIS=" + strconv.Itoa(cpus*1000), "HOLDFAST_MEMORY_BYTES=8589934592",
 		"HOLDFAST_SANDBOX_ACCOUNT_UIDS=" + id, "HOLDFAST_SANDBOX_ACCOUNT_GIDS=65533-" + id, "HOLDFAST_SANDBOX_ACCOUNT_HOMES=" + u.home + ":rw",
+		"HOLDFAST_SANDBOX_ACCOUNT_CONTAINERS=1", "HOLDFAST_SANDBOX_ACCOUNT_PATHS=" + strings.Join(paths, ","),
 	}})
 	token, err := c.AddSubmitter(ctx, "ada", client.HostAccount{Name: "nobody", UID: slurmUID, GID: slurmUID, Groups: []client.HostGroup{{ID: 65533}}, Home: u.home})
 	if err != nil {
