@@ -462,7 +462,8 @@ func (c *cluster) withStep(want control.Step, do func(fsm.WorkspaceRecord)) {
 		if w.Assigned() {
 			node, _ = c.state.Node(w.Run.Node)
 		}
-		if control.NextStep(w, node.Draining, c.state.Time.UnixNano()) == want {
+		now := c.state.Time.UnixNano()
+		if control.NextStep(w, control.DrainOf(node.Draining, 0, now), now) == want {
 			do(w)
 		}
 	}

@@ -165,10 +165,10 @@ func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
 	state := c.host.State
 	nodes := state.Nodes()
 	now := c.host.Leader.Time().UnixNano()
-	draining := map[fsm.NodeID]bool{}
+	drains := map[fsm.NodeID]Drain{}
 	for _, n := range nodes {
 		note, _ := fsm.NodeNotes.Get(state, string(n.ID))
-		draining[n.ID] = n.Draining && now >= note.MoveAt
+		drains[n.ID] = DrainOf(n.Draining, note.MoveAt, now)
 	}
 	records := state.Workspaces("")
 	deletable := c.host.AgeTime().Add(time.Minute).UnixNano() // ordinary skew must not cause a save before each deletion
@@ -176,7 +176,11 @@ func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
 		if w.DeadlineAt(now) > deletable { // the time is in doubt, so its deadline only stops it
 			w.State.DeleteAtDeadline = false
 		}
-		if next := NextStep(w, w.Assigned() && draining[w.Run.Node], now); next != StepNone {
+		drain := drainNone
+		if w.Assigned() {
+			drain = drains[w.Run.Node]
+		}
+		if next := NextStep(w, drain, now); next != StepNone {
 			c.startStep(w, next)
 		}
 	}
