@@ -64,6 +64,9 @@ func (c *call) planTask(ctx context.Context, a submitTaskArgs) (p plan, err erro
 		if filesFrom, saveNotice, err = c.saveNow(ctx, a.From); err != nil {
 			return p, err
 		}
+		if err := c.failForRollback(ctx, a); err != nil {
+			return p, err
+		}
 	}
 	p, err = c.plan(ctx, createArgs{sandboxArgs: a.sandboxArgs, Template: a.Template, From: a.From})
 	if err != nil {
@@ -87,12 +90,15 @@ func (c *call) saveNow(ctx context.Context, name string) (digest, notice string,
 	if w.Save == nil {
 		return "", "", fmt.Errorf("you may not read the files of workspace %s, so no task of yours can start from it", name)
 	}
-	return w.Save.Digest, w.Notice, c.failForRollback(ctx, name)
+	return w.Save.Digest, w.Notice, nil
 }
 
-// failForRollback applies a workspace's OnLoss to tasks that would start from its files. They never have its processes.
-func (c *call) failForRollback(ctx context.Context, name string) error {
-	caller := requestOf(ctx).Caller
+// failForRollback applies a workspace's OnLoss to a sweep that would start from its files. Items never have its processes.
+func (c *call) failForRollback(ctx context.Context, a submitTaskArgs) error {
+	if a.Items == nil { // a single task gets the workspace's notice instead
+		return nil
+	}
+	name, caller := a.From, requestOf(ctx).Caller
 	w, _ := c.host.State.Workspace(caller.Namespace + "/" + name) // the save has brought this server up to date
 	lostAt, onLoss := w.UntoldLosses().FilesAt, workspace.OnLossOf(w.Spec())
 	if lostAt == 0 || onLoss == workspace.WarnOnLoss {

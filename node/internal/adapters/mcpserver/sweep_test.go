@@ -53,17 +53,21 @@ func TestLastTextIsBoundedAsJSON(t *testing.T) {
 }
 
 func TestRollbackStopsASweep(t *testing.T) {
+	sweep := submitTaskArgs{From: "w", Items: []string{"a"}}
 	for onLoss, want := range map[workspace.OnLoss][2]bool{workspace.WarnOnLoss: {}, workspace.FailOnLoss: {true, false}, workspace.FailAlwaysOnLoss: {true, true}} {
 		r := newRetryRig(t)
 		r.state.Must(fsm.CmdCancel, fsm.Cancel{Tasks: []fsm.TaskID{r.by.Task}})
 		r.startWorkspace(r.by.Task, workspace.OnLossVariable+"="+string(onLoss))
-		if err := r.failForRollback(r.ctx, "w"); err != nil {
+		if err := r.failForRollback(r.ctx, sweep); err != nil {
 			t.Errorf("%s, after a loss of processes: %v", onLoss, err)
 		}
 		r.state.Must(fsm.CmdCancel, fsm.Cancel{Tasks: []fsm.TaskID{r.by.Task}})
 		r.state.Must(fsm.CmdRescueWorkspace, fsm.RescueWorkspace{OpenedBy: r.by, Missing: true})
+		if err := r.failForRollback(r.ctx, submitTaskArgs{From: "w"}); err != nil {
+			t.Errorf("%s, a single task: %v", onLoss, err)
+		}
 		for i, fails := range want {
-			if err := r.failForRollback(r.ctx, "w"); (err != nil) != fails {
+			if err := r.failForRollback(r.ctx, sweep); (err != nil) != fails {
 				t.Errorf("%s, call %d: %v", onLoss, i+1, err)
 			}
 		}
