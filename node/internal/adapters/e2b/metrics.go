@@ -18,6 +18,10 @@ import (
 // cpuSampleTime lies between the two measurements that give the use of CPUs.
 const cpuSampleTime = 200 * time.Millisecond
 
+// minMemoryBytes is one page, the least that a running sandbox has. The kernel updates a cgroup's
+// counters in batches, so those of a new sandbox can read 0.
+const minMemoryBytes = 4096
+
 type metric struct {
 	Timestamp     time.Time `json:"timestamp"`
 	TimestampUnix int64     `json:"timestampUnix"`
@@ -85,7 +89,7 @@ func (c *call) sample(ctx context.Context, w *client.Workspace, measure func() (
 	}
 	usedMillis := 1000 * float64(max(after.CPU-before.CPU, 0)) / float64(max(after.At-before.At, int64(cpuSampleTime)))
 	m.CPUUsedPct = min(100, 100*usedMillis/float64(max(w.Resources.CPUMillis, w.Resources.MaxCPUMillis, 1)))
-	m.MemUsed = min(after.MemoryBytes, m.MemTotal)
+	m.MemUsed = min(max(after.MemoryBytes, minMemoryBytes), m.MemTotal)
 	m.Timestamp = c.host.Now().UTC()
 	m.TimestampUnix = m.Timestamp.Unix()
 	return []metric{m}, nil
