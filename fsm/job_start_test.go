@@ -147,6 +147,27 @@ func TestRequeueHoldsUnlessCancelled(t *testing.T) {
 	r.record("requeue")
 }
 
+func TestRequeueLoopSlowsDown(t *testing.T) {
+	r := newJobRig(t, Limits{})
+	id := r.firstTask(r.sbatch(1, StartRules{}))
+	pauses := map[uint32]time.Duration{1: 0, 3: 4 * time.Millisecond, 11: 1024 * time.Millisecond, 18: 2 * time.Minute, 80: 2 * time.Minute}
+	for attempt := uint32(1); attempt <= 80; attempt++ {
+		if !r.assign(id, attempt, "w") {
+			t.Fatalf("attempt %d cannot start: %+v", attempt, r.task(id))
+		}
+		r.report(id, attempt, "w", AttemptResult{Reason: EndRequeued})
+		pause := max(0, r.task(id).RetryAt-r.s.Now())
+		if want, listed := pauses[attempt]; listed && time.Duration(pause) != want {
+			t.Errorf("after requeue %d it waits for %v, want %v", attempt, time.Duration(pause), want)
+		}
+		r.now += pause
+		r.ok(CmdTick, nil)
+	}
+	if kept := len(PastAttempts(r.s, id)); kept > maxPastAttempts {
+		t.Errorf("%d attempts are on record", kept)
+	}
+}
+
 func TestPreemptionEndsAJobThatRunsOnce(t *testing.T) {
 	r := newJobRig(t, Limits{})
 	r.ok(CmdSubmitJob, SubmitJob{Plan: r.slurmPlan(1, func(_ *StepPlan, s *Spec) { s.Shape.Preemptible, s.Shape.OnLost = true, OnLostFail })})

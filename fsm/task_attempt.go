@@ -208,7 +208,7 @@ func (m *machine) settle(t *task, r *AttemptResult, notBefore int64) {
 		m.requeue(t, notBefore)
 	case EndRequeued:
 		m.countRequeue(t)
-		m.requeue(t, notBefore)
+		m.requeue(t, notBefore+int64(requeuePause(m.requeuesOf(t))))
 	case EndExit:
 		if r.ExitCode == 0 {
 			m.onSuccess(t)
