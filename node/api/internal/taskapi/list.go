@@ -41,7 +41,7 @@ const maxExplained = 100
 const pageSpecBytes = 4 << 20
 
 // reserveShown charges a request for showing tasks, of whose specs it shows at most a page.
-func reserveShown(ctx context.Context, c *core.Call, views []*fsm.TaskView, withSpecs bool) error {
+func (s *Routes) reserveShown(ctx context.Context, c *core.Call, views []*fsm.TaskView, withSpecs bool) error {
 	const taskBytes = 2 << 10 // without its spec and the tail of its log
 	bytes, specs := 0, 0
 	for _, v := range views {
@@ -50,7 +50,7 @@ func reserveShown(ctx context.Context, c *core.Call, views []*fsm.TaskView, with
 			bytes += core.ShownBytes * len(v.Result.Tail)
 		}
 		if withSpecs {
-			specs += len(v.SpecBytes)
+			specs += shownSpecBytes(s.state, v)
 		}
 	}
 	return c.Reserve(ctx, bytes+core.ShownBytes*min(specs, pageSpecBytes))
@@ -85,18 +85,18 @@ func (s *Routes) listTasks(ctx context.Context, c *core.Call, in *listInput) (*c
 		views = views[:in.Limit]
 		out.Body.Cursor = encodeCursor(views[in.Limit-1].ID, in.signature())
 	}
-	if err := reserveShown(ctx, c, views, in.Spec); err != nil {
+	if err := s.reserveShown(ctx, c, views, in.Spec); err != nil {
 		return nil, err
 	}
 	labelling, cancel := context.WithTimeout(ctx, labelTime)
 	defer cancel()
 	specs := 0
 	for i, v := range views {
-		if specs += len(v.SpecBytes); in.Spec && i > 0 && specs > pageSpecBytes {
+		if specs += shownSpecBytes(s.state, v); in.Spec && i > 0 && specs > pageSpecBytes {
 			out.Body.Cursor = encodeCursor(views[i-1].ID, in.signature())
 			break
 		}
-		t, err := taskspec.ShowTask(v, in.Spec)
+		t, err := showTask(s.state, v, in.Spec)
 		if err != nil {
 			return nil, err
 		}

@@ -55,7 +55,7 @@ func (s *Routes) getTask(ctx context.Context, c *core.Call, in *getInput) (*task
 	}
 	out := &taskOutput{Freshness: fresh}
 	out.Index = max(out.Index, view.Index) // the state may have gone on since the barrier
-	if out.Body, err = taskspec.ShowTask(view, true); err != nil {
+	if out.Body, err = showTask(s.state, view, true); err != nil {
 		return nil, err
 	}
 	out.Body.ArrayKey, out.Body.ArrayLine = s.itemsFor(c).of(ctx, view)
@@ -136,7 +136,7 @@ func (s *Routes) waitTask(ctx context.Context, c *core.Call, in *waitInput) (*ta
 			// The index of the barrier may be behind the change that ended it.
 			out := &taskOutput{Freshness: fresh}
 			out.Index = max(out.Index, view.Index)
-			out.Body, err = taskspec.ShowTask(view, true)
+			out.Body, err = showTask(s.state, view, true)
 			if err != nil {
 				return nil, err
 			}

@@ -11,7 +11,6 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/share"
-	"holdfast/node/internal/work/taskspec"
 )
 
 // viewBytes is about the size of an fsm.TaskView, without what it shares with the state.
@@ -81,15 +80,15 @@ func (s *Routes) waitTasks(ctx context.Context, c *core.Call, in *waitTasksInput
 			if _, err := views.Fit(len(finished) * viewBytes); err != nil {
 				return nil, problem.Overloaded(err)
 			}
-			specBytes += len(view.SpecBytes)
+			specBytes += shownSpecBytes(s.state, view)
 			fresh.Index = max(fresh.Index, view.Index)
 		}
 	}
-	if err := reserveShown(ctx, c, finished, true); err != nil {
+	if err := s.reserveShown(ctx, c, finished, true); err != nil {
 		return nil, err
 	}
 	for _, view := range finished {
-		task, err := taskspec.ShowTask(view, true)
+		task, err := showTask(s.state, view, true)
 		if err != nil {
 			return nil, err
 		}
