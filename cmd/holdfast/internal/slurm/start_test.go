@@ -54,3 +54,34 @@ func TestCautions(t *testing.T) {
 		}
 	}
 }
+
+func TestKillOnInvalidDepOverridesThePartition(t *testing.T) {
+	for _, slurmRules := range []bool{false, true} {
+		for option, waits := range map[string]bool{"": slurmRules, "--kill-on-invalid-dep=yes": false, "--kill-on-invalid-dep=no": true} {
+			s, _ := submission("#SBATCH -d afterok:1 " + option)
+			s.Cluster.Partitions[0].SlurmRules = slurmRules
+			job, _, err := s.Job()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := job.Steps[0].Start.KeepWaiting; got != waits {
+				t.Errorf("%q with slurm_rules %t: it keeps waiting: %t", option, slurmRules, got)
+			}
+		}
+	}
+}
+
+func TestCurrentGroupIsCarriedOnlyFromTheBoundAccount(t *testing.T) {
+	for _, c := range []struct{ uid, gid, want int }{{1500, 2000, 2000}, {1500, 1500, 0}, {1500, 2001, 0}, {501, 2000, 0}} {
+		s, _ := submission("")
+		s.UID, s.GID = c.uid, c.gid
+		s.Cluster.HostAccount.Groups = []client.HostGroup{{Name: "lab", ID: 2000}}
+		job, _, err := s.Job()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := int(job.Steps[0].Slurm.Group); got != c.want {
+			t.Errorf("%+v: its group is %d", c, got)
+		}
+	}
+}
