@@ -72,6 +72,16 @@ func TestPMI(t *testing.T) {
 	}
 }
 
+func TestTaskEndsWhileAnotherIsAtTheBarrier(t *testing.T) {
+	p := newPMIServer(2)
+	if err := p.serve(0, "cmd=barrier_in"); err != nil {
+		t.Fatal(err)
+	}
+	if p.leave(1) == nil {
+		t.Error("rank 0 would wait for ever for a task that never called MPI_Init")
+	}
+}
+
 func TestOutputOutlastsASlowReaderButNotALeftover(t *testing.T) {
 	var streams taskStreams
 	reader, log, err := os.Pipe()

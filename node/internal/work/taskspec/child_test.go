@@ -2,6 +2,7 @@ package taskspec
 
 import (
 	"cmp"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -62,6 +63,16 @@ func TestChildInheritsRestrictions(t *testing.T) {
 	}
 	if admitChild(parent, &fsm.Spec{}, "") == nil {
 		t.Error("a child without the account was admitted")
+	}
+}
+
+// Otherwise a chain of jobs would outlast its token's revocation, or shed its scopes.
+func TestChildKeepsTheFirstJobsCredential(t *testing.T) {
+	first := &fsm.JobSocket{Since: 5, SignOuts: 2, Token: "laptop", Scopes: []string{"submit-job"}}
+	caller := &pipeline.Caller{Task: &pipeline.Task{Spec: &fsm.Spec{JobSocket: first}}}
+	child := &fsm.Spec{JobSocket: new(fsm.JobSocket)}
+	if p := new(Admitter).admitJobSocket(caller, child); p != nil || !reflect.DeepEqual(child.JobSocket, first) {
+		t.Errorf("got %+v, %v; want %+v", child.JobSocket, p, first)
 	}
 }
 
