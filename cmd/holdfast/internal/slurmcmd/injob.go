@@ -7,7 +7,9 @@ import (
 	"math"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"holdfast/client"
@@ -65,28 +67,59 @@ func isRefusal(err error) bool {
 
 // judgeInJob fails the job after an error that Slurm would not have given. Its script may not look
 // for one, and would go on without the work, or before other jobs have finished.
-func (in *invocation) judgeInJob(err error) error {
-	if in.self == nil || err == nil {
+func (in *invocation) judgeInJob(ctx context.Context, err error) error {
+	endedByCaller := ctx.Err() != nil || errors.Is(err, syscall.EPIPE)
+	if in.self == nil || err == nil || endedByCaller {
 		return err
 	}
-	_, requestFailed := errors.AsType[*client.CallError](err)
+	info, statErr := os.Stdout.Stat()
+	piped := statErr == nil && info.Mode().Type() == os.ModeNamedPipe
+	fails := in.failsJob(err, hasSocket(), piped)
 	if errors.Is(err, errNoSocket) {
 		err = errNoSocket
-	}
-	fails := false
-	switch in.verb() {
-	case "squeue", "sacct":
-		info, statErr := os.Stdout.Stat()
-		readByProgram := statErr == nil && info.Mode().Type() == os.ModeNamedPipe
-		fails = requestFailed && readByProgram && (hasSocket() || in.given.Has("jobs"))
-	case "show", "ping", "sinfo", "sacctmgr", "sshare":
-	default:
-		fails = isRefusal(err) || errors.Is(err, errVerb) || !hasSocket()
 	}
 	if fails {
 		supervisor.FailJob(fmt.Sprintf("%s: error: %v", in.name(), err))
 	}
 	return err
+}
+
+// failsJob takes whether the job has its socket, and whether a program reads the command's output.
+func (in *invocation) failsJob(err error, socket, piped bool) bool {
+	switch in.verb() {
+	case "squeue", "sacct":
+		return piped && in.hidesJobs(err, socket)
+	case "show", "ping", "sinfo", "sacctmgr", "sshare":
+		return false
+	case "sbatch":
+		if !in.submitted && !in.given.Has("test-only") && cannotSubmit(err) {
+			return true
+		}
+	}
+	return isRefusal(err) || errors.Is(err, errVerb) || !socket
+}
+
+// hidesJobs reports whether the reader of a failed list would take other jobs for finished.
+func (in *invocation) hidesJobs(err error, socket bool) bool {
+	_, requestFailed := errors.AsType[*client.CallError](err)
+	refs, _ := in.refs(in.words) // an invalid list names no job
+	env := in.self.Variables
+	beyondOwnArray := slices.ContainsFunc(refs, func(r slurm.Ref) bool {
+		return r.JobID() != env["HOLDFAST_JOB_ID"] && r.TaskID() != env["HOLDFAST_TASK_ID"]
+	})
+	switch {
+	case len(refs) == 0:
+		return requestFailed && socket
+	case in.name() == "sacct": // with a header, or for its own array, it is a report of usage
+		return requestFailed && (socket || beyondOwnArray && in.given.Has("noheader"))
+	}
+	return requestFailed || beyondOwnArray && !errors.Is(err, errUnknownJob)
+}
+
+// cannotSubmit reports whether a job was rejected for what it asks. A full queue is something that drivers expect, and wait out.
+func cannotSubmit(err error) bool {
+	_, requestFailed := errors.AsType[*client.CallError](err)
+	return !requestFailed || client.HasCode(err, client.CodeInvalid) || client.HasCode(err, client.CodeTooLarge)
 }
 
 // listedRows is rows for squeue and sacct, with which a job can always list itself.

@@ -80,6 +80,7 @@ func (in *invocation) sbatch(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errSubmission, err)
 	}
+	in.submitted = true
 	warnings = append(warnings, serverWarnings(job)...)
 	switch {
 	case s.Options.Has("parsable"):

@@ -101,7 +101,7 @@ func (c command) cobra(a *cli.App) *cobra.Command {
 		PersistentPreRunE: func(*cobra.Command, []string) error { return nil }, // the root's checks are for holdfast's flags
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in := &invocation{App: a, command: c}
-			return in.report(cmd.Context(), in.judgeInJob(in.start(cmd, args)))
+			return in.report(cmd.Context(), in.judgeInJob(cmd.Context(), in.start(cmd, args)))
 		},
 	}
 }
@@ -116,7 +116,8 @@ type invocation struct {
 	api   *client.Client   // set by connect
 	self  *supervisor.Self // nil outside a job
 
-	toldWait atomic.Bool
+	submitted bool // sbatch has created its job
+	toldWait  atomic.Bool
 }
 
 func (in *invocation) start(cmd *cobra.Command, args []string) (err error) {

@@ -1,0 +1,52 @@
+package slurmcmd
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/sandbox/supervisor"
+)
+
+func TestWhichErrorsFailTheJob(t *testing.T) {
+	self := &supervisor.Self{Variables: map[string]string{"HOLDFAST_JOB_ID": "j7", "HOLDFAST_TASK_ID": "t9"}}
+	answer := func(code string) error {
+		return &client.CallError{Err: &client.Problem{Type: client.ProblemPrefix + code}}
+	}
+	unsupported, closed := errors.New("not supported"), &client.CallError{Err: errNoSocket}
+	for _, c := range []struct {
+		command                 command
+		args                    string
+		err                     error
+		piped, submitted, fails bool
+	}{
+		{command: sbatch(), args: "-N2", err: unsupported, fails: true},
+		{command: sbatch(), args: "-N2 --test-only", err: unsupported},
+		{command: sbatch(), err: answer(client.CodeInvalid), fails: true},
+		{command: sbatch(), err: answer(client.CodeConflict)},
+		{command: sbatch(), err: closed, fails: true},
+		{command: sbatch(), args: "--wait", err: errors.New("the child has failed"), submitted: true},
+		{command: squeue(), args: "-j 8", err: closed},
+		{command: squeue(), args: "-j 8", err: closed, piped: true, fails: true},
+		{command: squeue(), args: "-j 7", err: closed, piped: true, fails: true},
+		{command: squeue(), args: "--me", err: closed, piped: true},
+		{command: squeue(), args: "--me", err: answer(client.CodeUnauthenticated), piped: true, fails: true},
+		{command: squeue(), args: "-j 8", err: errUnknownJob, piped: true},
+		{command: squeue(), args: "-j 8", err: unsupported, piped: true, fails: true},
+		{command: squeue(), args: "-j 1000000009", err: unsupported, piped: true},
+		{command: sacct(), args: "-j 8", err: closed, piped: true},
+		{command: sacct(), args: "-n -j 7", err: closed, piped: true},
+		{command: sacct(), args: "-n -j 7,8", err: closed, piped: true, fails: true},
+	} {
+		given, words, err := slurm.NewParser(c.command.options).Parse(strings.Fields(c.args), c.command.mixed)
+		if err != nil {
+			t.Fatal(err)
+		}
+		in := &invocation{command: c.command, given: given, words: words, self: self, submitted: c.submitted}
+		if got := in.failsJob(c.err, !errors.Is(c.err, errNoSocket), c.piped); got != c.fails {
+			t.Errorf("%s %s after %q, piped %t: got %t", in.name(), c.args, c.err, c.piped, got)
+		}
+	}
+}
