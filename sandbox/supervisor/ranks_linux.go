@@ -103,3 +103,10 @@ func (s *step) rankEnviron(rank int, step environ) environ {
 	}
 	return env
 }
+
+// keepRankInContainers carries MPI's variables past Apptainer's --cleanenv and --containall. Without them, each task would run as rank 0 of 1.
+func (e environ) keepRankInContainers() {
+	for name := range strings.FieldsSeq("PMI_FD PMI_RANK PMI_SIZE " + withoutPMIx) {
+		e["APPTAINERENV_"+name] = e[name]
+	}
+}

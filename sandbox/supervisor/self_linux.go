@@ -16,7 +16,7 @@ const (
 )
 
 // launchVariables start the names of those that describe a script's or a step's processes.
-var launchVariables = strings.Fields("SLURM_STEP SLURM_NTASKS SLURM_NPROCS SLURM_CPUS_PER_TASK SLURM_TASK_PID SLURM_LAUNCH_ PMI_FD PMI_RANK PMI_SIZE")
+var launchVariables = strings.Fields("SLURM_STEP SLURM_NTASKS SLURM_NPROCS SLURM_CPUS_PER_TASK SLURM_TASK_PID SLURM_LAUNCH_ PMI_FD PMI_RANK PMI_SIZE APPTAINERENV_PMI_")
 
 // ReadSelf returns nil unless this process is a job's Program.
 func ReadSelf() (*Self, error) {

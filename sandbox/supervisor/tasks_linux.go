@@ -79,6 +79,7 @@ func (g *taskGroup) start(rank int, files [3]*os.File) error {
 	defer syscall.Close(inherited)
 	env := g.rankEnviron(rank, g.env)
 	env["PMI_FD"] = fmt.Sprint(inherited)
+	env.keepRankInContainers()
 	pid, err := startTask(g.command, env, files, true)
 	if err != nil {
 		return err

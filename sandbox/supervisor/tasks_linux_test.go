@@ -40,6 +40,10 @@ func TestTasksShareDefaultsAndPassOnNone(t *testing.T) {
 	if want := "2 3 40MiB -XX:MaxRAM=50m -XX:ActiveProcessorCount=2\n"; got != want {
 		t.Errorf("a task has %q, want %q", got, want)
 	}
+	env.keepRankInContainers()
+	if env["APPTAINERENV_PMI_RANK"] != "1" || env["APPTAINERENV_OMPI_MCA_pmix"] != adviceOnMpirun {
+		t.Errorf("a container with --cleanenv would not know its rank: %v", env)
+	}
 	env["JAVA_TOOL_OPTIONS"] += " -Da=b"
 	child := env.without(node)
 	maps.DeleteFunc(child, func(name, _ string) bool { return strings.HasPrefix(name, "HOLDFAST_") }) // as sbatch does
