@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"time"
 )
@@ -107,7 +106,7 @@ func (t *task) halfQueueTimeoutAt() (unixNano int64, ok bool) {
 func (s *State) UrgentBehind(id TaskID, now int64, limit int) (urgent []QueuedTask, next int64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	next = math.MaxInt64
+	next = 1<<63 - 1
 	first := s.m.tasks.get(id)
 	if first == nil || !first.ready {
 		return nil, next
