@@ -263,6 +263,9 @@ func TestFilterInTheKernel(t *testing.T) {
 			if isWritable(r) && slices.Contains(ownerCalls, n) {
 				ret = seccomp.Errno(0)
 			}
+			if opened, ok := openedForContainers[n]; ok && hasContainers(r) {
+				ret = opened
+			}
 			switch ret {
 			case seccomp.RetAllow:
 			case seccomp.Errno(0):
@@ -278,6 +281,14 @@ func TestFilterInTheKernel(t *testing.T) {
 			t.Log(o)
 		}
 	})
+}
+
+// openedForContainers has the only calls for which such a sandbox's filter differs, with all arguments zero.
+var openedForContainers = map[int]uint32{
+	unix.SYS_UNSHARE: seccomp.RetAllow, unix.SYS_SETNS: seccomp.RetAllow,
+	unix.SYS_MOUNT: seccomp.RetAllow, unix.SYS_UMOUNT2: seccomp.RetAllow,
+	unix.SYS_PIVOT_ROOT: seccomp.RetAllow, unix.SYS_CHROOT: seccomp.RetAllow,
+	unix.SYS_FSOPEN: seccomp.Errno(unix.ENOSYS), unix.SYS_OPEN_TREE: seccomp.Errno(unix.ENOSYS),
 }
 
 // verdict is what the policy says of a call with all arguments zero.

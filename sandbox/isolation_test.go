@@ -158,9 +158,26 @@ func TestIdentityTestCanFail(t *testing.T) {
 // The host must never see a process of root, nor two attempts with one user.
 func TestHostUsers(t *testing.T) { inAllModes(t, testHostUsers) }
 
+// The tasks of a host account share its user.
+func testUsersOfAnAccount(t *testing.T, r *Runtime) {
+	spec := asContainerJob(t, shell("sleep 1000"))
+	s, _, _ := start(t, r, spec)
+	defer s.Wait()
+	defer s.Kill(EndCancelled)
+	want := fmt.Sprintf("Uid:\t%[1]d\t%[1]d\t%[1]d\t%[1]d\n", spec.Account.UID)
+	for _, pid := range groupPIDs(t, s) {
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+		mustDo(t, err)
+		if !strings.Contains(string(status), want) {
+			t.Errorf("process %d lacks %q:\n%s", pid, want, status)
+		}
+	}
+}
+
 func testHostUsers(t *testing.T, r *Runtime) {
 	if hasContainers(r) {
-		t.Skip("the tasks of a host account share its user")
+		testUsersOfAnAccount(t, r)
+		return
 	}
 	seen := map[uint32]bool{}
 	for range 3 {
