@@ -121,7 +121,8 @@ func TestCommandHasOneRecord(t *testing.T) {
 	for event, wants := range map[string][2]string{
 		"stop":    {"failed", "failed 3"},
 		"cancel":  {"failed", "cancelled"},
-		"drain":   {"failed 3", "failed 3"},
+		"drain":   {"failed", "failed 3"},
+		"delay":   {"failed 3", "failed 3"}, // a drain with --move-after
 		"restart": {"failed", "failed 3"},
 		"crash":   {"failed 125", "failed 125"},
 		"delete":  {"cancelled", "cancelled"},
@@ -153,8 +154,9 @@ func crossCommandsWith(m *machines, event string, wants [2]string) {
 		row := m.commandTool("list_tasks", commandToolArgs{"name": running[1].name, "states": []string{"running"}}).Tasks[0]
 		m.commandTool("cancel_task", commandToolArgs{"task_id": row.TaskID})
 	case "drain":
-		m.holdfast("nodes", "drain", node.ID)
-		m.awaitOnlyCommands(running)
+		m.drainAndReturn(node.ID)
+	case "delay":
+		m.holdfast("nodes", "drain", node.ID, "--move-after", "1h")
 	case "restart", "crash":
 		m.ok(node.Signal(map[string]syscall.Signal{"restart": syscall.SIGTERM, "crash": syscall.SIGKILL}[event]))
 		<-node.Ended()
@@ -167,9 +169,11 @@ func crossCommandsWith(m *machines, event string, wants [2]string) {
 			m.commandTool("workspace_write_files", commandToolArgs{"workspace": c.Workspace, "files": []commandToolArgs{{"path": "end", "content": ""}}})
 		}
 	}
-	if event == "drain" {
-		m.awaitOnlyCommands(nil)
-		m.holdfast("nodes", "undrain", node.ID)
+	if event == "delay" {
+		for _, c := range running {
+			m.requireToolsAgree(c)
+		}
+		m.drainAndReturn(node.ID, "--move-after", "0s")
 	}
 	for _, c := range all {
 		m.requireToolsAgree(c)
@@ -180,15 +184,17 @@ func crossCommandsWith(m *machines, event string, wants [2]string) {
 	}
 }
 
-// awaitOnlyCommands waits until exactly the workspaces of some commands run.
-func (m *machines) awaitOnlyCommands(commands []*trackedCommand) {
+// drainAndReturn undoes the drain once nothing runs.
+func (m *machines) drainAndReturn(node string, flags ...string) {
+	m.holdfast(slices.Concat([]string{"nodes", "drain", node}, flags)...)
 	until(m.T, m.ctx, "the drain", func(ctx context.Context) error {
 		list, err := m.cl.ListPage(ctx, client.ListFilter{States: []string{"running"}})
-		if err == nil && !slices.EqualFunc(list.Tasks, commands, func(t client.Task, c *trackedCommand) bool { return t.Name == c.name }) {
+		if err == nil && len(list.Tasks) > 0 {
 			err = fmt.Errorf("%d tasks run", len(list.Tasks))
 		}
 		return err
 	})
+	m.holdfast("nodes", "undrain", node)
 }
 
 func TestCommandRecordOutlivesItsWorkspace(t *testing.T) {

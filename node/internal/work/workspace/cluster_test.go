@@ -462,8 +462,7 @@ func (c *cluster) withStep(want control.Step, do func(fsm.WorkspaceRecord)) {
 		if w.Assigned() {
 			node, _ = c.state.Node(w.Run.Node)
 		}
-		now := c.state.Time.UnixNano()
-		if control.NextStep(w, control.DrainOf(node.Draining, 0, now), now) == want {
+		if control.NextStep(w, node.Draining, c.state.Time.UnixNano()) == want {
 			do(w)
 		}
 	}

@@ -165,10 +165,10 @@ func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
 	state := c.host.State
 	nodes := state.Nodes()
 	now := c.host.Leader.Time().UnixNano()
-	drains := map[fsm.NodeID]Drain{}
+	draining := map[fsm.NodeID]bool{}
 	for _, n := range nodes {
 		note, _ := fsm.NodeNotes.Get(state, string(n.ID))
-		drains[n.ID] = DrainOf(n.Draining, note.MoveAt, now)
+		draining[n.ID] = n.Draining && now >= note.MoveAt
 	}
 	records := state.Workspaces("")
 	deletable := c.host.AgeTime().Add(time.Minute).UnixNano() // ordinary skew must not cause a save before each deletion
@@ -176,11 +176,7 @@ func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
 		if w.DeadlineAt(now) > deletable { // the time is in doubt, so its deadline only stops it
 			w.State.DeleteAtDeadline = false
 		}
-		drain := drainNone
-		if w.Assigned() {
-			drain = drains[w.Run.Node]
-		}
-		if next := NextStep(w, drain, now); next != StepNone {
+		if next := NextStep(w, w.Assigned() && draining[w.Run.Node], now); next != StepNone {
 			c.startStep(w, next)
 		}
 	}

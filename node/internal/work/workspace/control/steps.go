@@ -15,37 +15,16 @@ const (
 	StepResume        // start it on its drained node, which the scheduler never chooses
 )
 
-// Drain is what a node's drain asks of its workspaces at some time.
-type Drain uint8
-
-const (
-	drainNone         Drain = iota
-	drainAfterCommand       // a command of fsm.Spec.OneCommand may finish first, as a task may
-	drainNow                // the time that the operator gave them has passed
-)
-
-// DrainOf takes the node's fsm.NodeNote.MoveAt, which is zero unless the drain has named a time.
-func DrainOf(draining bool, moveAt, now int64) Drain {
-	switch {
-	case !draining || now < moveAt:
-		return drainNone
-	case moveAt == 0:
-		return drainAfterCommand
-	}
-	return drainNow
-}
-
 // NextStep decides what the leader must do for a workspace at a time, in Unix nanoseconds.
-// drain is that of the node of its current attempt.
-func NextStep(w fsm.WorkspaceRecord, drain Drain, now int64) Step {
-	mustLeave := drain == drainNow || drain == drainAfterCommand && !w.Command.Pending()
+// draining says whether the node of its current attempt is drained.
+func NextStep(w fsm.WorkspaceRecord, draining bool, now int64) Step {
 	expired := w.Expired(now)
 	switch {
 	case expired && w.State.DeleteAtDeadline:
 		return StepDelete
 	case expired && !w.Ended():
 		return StepStop
-	case w.Assigned() && mustLeave:
+	case w.Assigned() && draining:
 		return StepRelocate
 	case w.Phase() == fsm.PhaseWaiting && w.Run.RetryAt == 0 && needsRescue(w) && w.State.SaveError != "":
 		return StepResume
