@@ -1,7 +1,5 @@
 package fsm
 
-import "time"
-
 // RequeueTasks stops running tasks of a job, each with its grace, and queues them again. That uses no retry.
 type RequeueTasks struct {
 	ID    JobID    `cbor:"1,keyasint"`
@@ -25,16 +23,6 @@ var CmdRequeueTasks = DefineCommand(59, "requeue_tasks", SlurmLevel, func(tx *Tx
 	}
 	return Result{}
 })
-
-// requeuePause returns the wait after a task's nth requeue. The task keeps its place in the queue,
-// so one that requeues itself until a later task has run would otherwise never let that start.
-func requeuePause(n uint32) time.Duration {
-	const immediate, longest = 2, 2 * time.Minute
-	if n <= immediate {
-		return 0
-	}
-	return min(backoff(time.Millisecond, n), longest)
-}
 
 // restartsAfter returns the JobTask.Restarts of an element whose task is dropped.
 func (m *machine) restartsAfter(plan *StepPlan, dropped JobTask) int64 {

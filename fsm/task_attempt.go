@@ -305,3 +305,13 @@ func (m *machine) forget(t *task) {
 func (m *machine) isRefusal(r *AttemptResult) bool {
 	return m.cluster.Level >= refusalLevel && r != nil && r.Reason == EndExit && r.ExitCode == ExitUnpublished && r.Message != ""
 }
+
+// requeuePause returns the wait after a task's nth requeue. The task keeps its place in the queue,
+// so one that requeues itself until a later task has run would otherwise never let that start.
+func requeuePause(n uint32) time.Duration {
+	const immediate, longest = 2, 2 * time.Minute
+	if n <= immediate {
+		return 0
+	}
+	return min(backoff(time.Millisecond, n), longest)
+}
