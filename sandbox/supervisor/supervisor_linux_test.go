@@ -16,7 +16,7 @@ import (
 func TestImportsLetItStartEarly(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", ".").Output()
 	if err != nil {
-		t.Skip("it needs the go command:", err)
+		t.Fatal("it needs the go command:", err)
 	}
 	for _, late := range []string{"net", "regexp", "path/filepath", "os/exec", "runtime/debug"} {
 		if slices.Contains(strings.Fields(string(out)), late) {
