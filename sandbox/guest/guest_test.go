@@ -210,3 +210,13 @@ func TestFailureNamesEveryLimit(t *testing.T) {
 		t.Errorf("%+v: %s", res, out)
 	}
 }
+
+func TestProcessLimitIsNamedAlthoughLeftoversAreKilled(t *testing.T) {
+	m := newMachine(t)
+	spec := m.spec(t, `for i in 1 2 3 4 5; do sleep 60 >/dev/null 2>&1 & done`)
+	spec.Limits.PIDs = 3
+	spec.Ending.OnlyFilters = true
+	if out, res := m.run(t, spec); !res.PIDsReached {
+		t.Errorf("%+v: %s", res, out)
+	}
+}

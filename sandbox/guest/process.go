@@ -140,6 +140,9 @@ func (p *Process) Wait(stdout, stderr io.Writer) sandbox.Result {
 		defer p.machine.lead(p)()
 	}
 	p.status = p.awaitExit()
+	if p.endsSandbox {
+		p.machine.lookAtLimits() // before the processes that it left are killed
+	}
 	if p.awaitsOutputs {
 		p.awaitOutputs(copying.Wait)
 	}
