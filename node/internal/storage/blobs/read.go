@@ -151,14 +151,41 @@ func (s *Store) openLocal(dst []byte, p Part) (content []byte, ok bool) {
 
 // SealedChunk returns the ciphertext of a chunk on a server.
 func (s *Store) SealedChunk(ctx context.Context, namespace, digest string) ([]byte, error) {
+	return s.readCurrent(ctx, namespace, digest, func(b fsm.Blob) ([]byte, error) {
+		if b.Pack != "" {
+			return s.sealPacked(ctx, b)
+		}
+		return s.loadSealed(ctx, b, forUser(b))
+	})
+}
+
+// readCurrent calls read with a chunk's row. Before it reports the chunk as lost, it checks that
+// the row is current: the chunk may have been stored again, or moved, while this replica was behind.
+func (s *Store) readCurrent(ctx context.Context, namespace, digest string, read func(fsm.Blob) ([]byte, error)) ([]byte, error) {
 	b, err := s.Stat(ctx, namespace, digest)
 	if err != nil {
 		return nil, err
 	}
-	if b.Pack != "" {
-		return s.sealPacked(ctx, b)
+	tried := s.placeOf(b)
+	data, readErr := read(b)
+	failure, ok := errors.AsType[*pipeline.Error](readErr)
+	if !ok || failure.Code != client.CodeNotFound {
+		return data, readErr
 	}
-	return s.loadSealed(ctx, b, forUser(b))
+	_ = s.barrier(ctx) // without a leader, this replica's row decides
+	b, listed := fsm.Blobs.Get(s.host.State, b.Key())
+	if !listed || s.placeOf(b) == tried {
+		return nil, readErr
+	}
+	return read(b)
+}
+
+// placeOf names the object that holds a chunk, or its pack.
+func (s *Store) placeOf(b fsm.Blob) string {
+	if b.Pack != "" {
+		b, _ = fsm.Blobs.Get(s.host.State, b.Namespace+"/"+b.Pack)
+	}
+	return b.S3Dir + "/" + b.Object
 }
 
 func forUser(b fsm.Blob) rpc.Load { return rpc.Load{Namespace: b.Namespace, Bytes: b.Size} }
@@ -167,14 +194,12 @@ func inBackground(b fsm.Blob) rpc.Load { return rpc.Load{Bytes: b.Size, Backgrou
 
 // load returns the content of a chunk on a server, in dst if that is large enough.
 func (s *Store) load(ctx context.Context, dst []byte, namespace, digest string) ([]byte, error) {
-	b, err := s.Stat(ctx, namespace, digest)
-	if err != nil {
-		return nil, err
-	}
-	if b.Pack != "" {
-		return s.loadPacked(ctx, dst, b)
-	}
-	return s.loadChunk(ctx, dst, b, forUser(b))
+	return s.readCurrent(ctx, namespace, digest, func(b fsm.Blob) ([]byte, error) {
+		if b.Pack != "" {
+			return s.loadPacked(ctx, dst, b)
+		}
+		return s.loadChunk(ctx, dst, b, forUser(b))
+	})
 }
 
 // loadChunk returns the content of an intact copy of a chunk, in dst if that is large enough.

@@ -1,6 +1,7 @@
 package blobs
 
 import (
+	"context"
 	"errors"
 	"io"
 	"strings"
@@ -46,5 +47,29 @@ func TestReadAhead(t *testing.T) {
 	closed.Close()
 	if _, err := io.Copy(closed, open("ab")); !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("to a closed pipe: %v", err)
+	}
+}
+
+func TestReplicaThatIsBehindDoesNotReportAReplacedChunkAsLost(t *testing.T) {
+	s := newSoleVoter(t)
+	const text = "stored twice"
+	chunk := s.upload(team, text)
+	loseUntilCaughtUp := func() {
+		row, err := s.Stat(t.Context(), team, chunk.Digest)
+		s.ok(err)
+		s.objects.remove(row.Object)
+		s.host.Barrier = func(context.Context) error {
+			s.host.Barrier = context.Context.Err
+			s.upload(team, text)
+			return nil
+		}
+	}
+	loseUntilCaughtUp()
+	if got, err := s.text(team, chunk.Digest, 0); err != nil || got != text {
+		t.Errorf("a client read %q: %v", got, err)
+	}
+	loseUntilCaughtUp()
+	if _, err := s.SealedChunk(t.Context(), team, chunk.Digest); err != nil {
+		t.Errorf("a worker's read: %v", err)
 	}
 }
