@@ -1,10 +1,11 @@
 package sim
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"holdfast/client/lazyregexp"
 )
 
 // Result is what a run of the driver found.
@@ -39,19 +40,19 @@ func (r *Result) add(one Result) {
 }
 
 var (
-	problemLine = regexp.MustCompile(`(?m)^\s+\S+_test\.go:\d+: ([a-z -]+ at [0-9.a-zµ]+: .*)$`)
-	crashLine   = regexp.MustCompile(`(?m)^(?:panic|fatal error): .*$`)
-	endLine     = regexp.MustCompile(`\d+ seeds, (\S+) simulated in`)
-	drawnLine   = regexp.MustCompile(`(?m)^seed \d+: .*: \[("[^\]]*")\]$`)
+	problemLine = lazyregexp.New(`(?m)^\s+\S+_test\.go:\d+: ([a-z -]+ at [0-9.a-zµ]+: .*)$`)
+	crashLine   = lazyregexp.New(`(?m)^(?:panic|fatal error): .*$`)
+	endLine     = lazyregexp.New(`\d+ seeds, (\S+) simulated in`)
+	drawnLine   = lazyregexp.New(`(?m)^seed \d+: .*: \[("[^\]]*")\]$`)
 )
 
 // read makes the result of one seed from what its process said.
 func read(seed uint64, said string) Result {
 	r := Result{Seeds: 1}
-	for _, m := range problemLine.FindAllStringSubmatch(said, -1) {
+	for _, m := range problemLine().FindAllStringSubmatch(said, -1) {
 		r.Problems = append(r.Problems, m[1])
 	}
-	switch line := crashLine.FindString(said); {
+	switch line := crashLine().FindString(said); {
 	case strings.HasPrefix(line, "panic: test timed out"):
 		r.Problems = append(r.Problems, "end: the run does not end")
 	case line != "":
@@ -60,10 +61,10 @@ func read(seed uint64, said string) Result {
 	if len(r.Problems) > 0 {
 		r.Failed = []uint64{seed}
 	}
-	if m := endLine.FindStringSubmatch(said); m != nil {
+	if m := endLine().FindStringSubmatch(said); m != nil {
 		r.Simulated, _ = time.ParseDuration(m[1]) // package time has written it
 	}
-	if m := drawnLine.FindStringSubmatch(said); m != nil {
+	if m := drawnLine().FindStringSubmatch(said); m != nil {
 		r.Faults = strings.Split(strings.Trim(m[1], `"`), `" "`)
 	}
 	return r

@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/moby/buildkit/frontend/dockerfile/shell"
+
+	"holdfast/client/lazyregexp"
 )
 
 // Job is a job script with the properties from its second line.
@@ -35,8 +36,8 @@ type Job struct {
 
 var (
 	// nonFinite matches the numbers that Python writes and JSON lacks.
-	nonFinite   = regexp.MustCompile(`([:,\[] ?)(NaN|-?Infinity)\b`)
-	interpreter = regexp.MustCompile(`\S+ -m snakemake `)
+	nonFinite   = lazyregexp.New(`([:,\[] ?)(NaN|-?Infinity)\b`)
+	interpreter = lazyregexp.New(`\S+ -m snakemake `)
 )
 
 // ReadJob reads a job script that Snakemake wrote for the workflow in dir.
@@ -54,7 +55,7 @@ func ReadJob(dir, file string) (*Job, error) {
 	j.properties, rest, _ = strings.Cut(rest, "\n")
 	if json.Unmarshal([]byte(j.properties), j) != nil {
 		// Only as a last resort, as this could change a file's name.
-		if err := json.Unmarshal([]byte(nonFinite.ReplaceAllString(j.properties, "${1}null")), j); err != nil {
+		if err := json.Unmarshal([]byte(nonFinite().ReplaceAllString(j.properties, "${1}null")), j); err != nil {
 			return nil, fmt.Errorf("the properties in %s: %w", file, err)
 		}
 	}

@@ -119,7 +119,7 @@ func (l layout) relocate(text string) string {
 // taskScript is the job script for the task, which has its own installation of Snakemake.
 func (l layout) taskScript(j *Job) string {
 	script := strings.Replace(j.script, j.properties, "{}", 1) // parameters may hold credentials
-	script = interpreter.ReplaceAllString(l.relocate(script), "python3 -I "+launcher+" -m snakemake ")
+	script = interpreter().ReplaceAllString(l.relocate(script), "python3 -I "+launcher+" -m snakemake ")
 	if j.mayRunOtherRules() {
 		// Parameters and code can differ by their paths alone, which is no reason to run a rule again.
 		script = rerunTriggers.ReplaceAllString(script, "--rerun-triggers mtime")

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 )
 
@@ -45,14 +45,14 @@ type offer struct {
 	model   string // "" leaves it to the driver
 }
 
-var cdiSource = regexp.MustCompile(`^([A-Za-z][\w.-]*/[A-Za-z][\w.-]*)(?:=([A-Za-z0-9][\w.:-]*))?$`)
+var cdiSource = lazyregexp.New(`^([A-Za-z][\w.-]*/[A-Za-z][\w.-]*)(?:=([A-Za-z0-9][\w.:-]*))?$`)
 
-var lastOption = regexp.MustCompile(`^(.*):(slots|model)=([^:]*)$`)
+var lastOption = lazyregexp.New(`^(.*):(slots|model)=([^:]*)$`)
 
 // cutOptions moves them from the end of the text to their fields.
 func (o *offer) cutOptions() error {
 	for lastOption.MatchString(o.text) {
-		parts := lastOption.FindStringSubmatch(o.text)
+		parts := lastOption().FindStringSubmatch(o.text)
 		o.text = parts[1]
 		switch value := parts[3]; parts[2] {
 		case "slots":
@@ -80,7 +80,7 @@ func parseOffer(line string) (offer, error) {
 	if fsm.IsGPUModel(kind) || o.model != "" && kind != client.GPU {
 		return o, fmt.Errorf("%q: offer a model as gpu=SOURCE:model=NAME", line)
 	}
-	switch parts := cdiSource.FindStringSubmatch(source); {
+	switch parts := cdiSource().FindStringSubmatch(source); {
 	case parts != nil:
 		o.class, o.name = parts[1], parts[2]
 	case filepath.IsAbs(source) && filepath.Clean(source) == source:

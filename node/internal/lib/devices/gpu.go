@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 	"holdfast/sandbox"
 )
 
@@ -27,11 +27,11 @@ const (
 )
 
 var (
-	nvidiaGPUPath = regexp.MustCompile(`^/dev/nvidia\d+$`)
-	controlName   = regexp.MustCompile(`^(nvidiactl|nvidia-.*|kfd)$`)
-	nvidiaModel   = regexp.MustCompile(`(?m)^Model:[ \t]*(.*)$`)
-	notInModel    = regexp.MustCompile(`[^a-z0-9]+`)
-	vendorPrefix  = regexp.MustCompile(`^(nvidia-|amd-)?(tesla-|geforce-|instinct-)?`)
+	nvidiaGPUPath = lazyregexp.New(`^/dev/nvidia\d+$`)
+	controlName   = lazyregexp.New(`^(nvidiactl|nvidia-.*|kfd)$`)
+	nvidiaModel   = lazyregexp.New(`(?m)^Model:[ \t]*(.*)$`)
+	notInModel    = lazyregexp.New(`[^a-z0-9]+`)
+	vendorPrefix  = lazyregexp.New(`^(nvidia-|amd-)?(tesla-|geforce-|instinct-)?`)
 )
 
 func isNVIDIAGPU(n sandbox.DeviceNode) bool {
@@ -86,7 +86,7 @@ func (k *kernel) driverOf(n sandbox.DeviceNode) string {
 func (k *kernel) modelOf(nodes []sandbox.DeviceNode) string {
 	if at := slices.IndexFunc(nodes, isNVIDIAGPU); at >= 0 {
 		_, information := k.findNVIDIA(nodes[at])
-		model := nvidiaModel.FindStringSubmatch(information)
+		model := nvidiaModel().FindStringSubmatch(information)
 		switch {
 		case model == nil || model[1] == "Unknown":
 			return ""
@@ -107,6 +107,6 @@ func isMIGNode(n sandbox.DeviceNode) bool { return within(n.Path, "/dev/nvidia-c
 
 // modelName turns "NVIDIA A100-SXM4-40GB" into "a100-sxm4-40gb".
 func modelName(product string) string {
-	name := vendorPrefix.ReplaceAllString(notInModel.ReplaceAllString(strings.ToLower(product), "-"), "")
+	name := vendorPrefix().ReplaceAllString(notInModel().ReplaceAllString(strings.ToLower(product), "-"), "")
 	return strings.Trim(name[:min(len(name), maxModelBytes)], "-")
 }

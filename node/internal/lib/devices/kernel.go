@@ -4,9 +4,9 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"strings"
 
+	"holdfast/client/lazyregexp"
 	"holdfast/sandbox"
 )
 
@@ -121,8 +121,8 @@ func (k *kernel) addModule(name string) { k.copyFiles("/sys/module/"+name, "init
 const nvidiaDir = "/proc/driver/nvidia"
 
 var (
-	nvidiaMinor      = regexp.MustCompile(`(?m)^Device Minor:\s*(\d+)$`)
-	nvidiaMakesNodes = regexp.MustCompile(`(?m)^(ModifyDeviceFiles|DeviceFileModify): .*$`)
+	nvidiaMinor      = lazyregexp.New(`(?m)^Device Minor:\s*(\d+)$`)
+	nvidiaMakesNodes = lazyregexp.New(`(?m)^(ModifyDeviceFiles|DeviceFileModify): .*$`)
 )
 
 func (k *kernel) addNVIDIADriver() {
@@ -137,7 +137,7 @@ func (k *kernel) addNVIDIADriver() {
 // copyNVIDIA copies a file or a directory. The copy tells the libraries not to make missing nodes.
 func (k *kernel) copyNVIDIA(name string) {
 	file := path.Join(nvidiaDir, name)
-	k.write(file, nvidiaMakesNodes.ReplaceAllString(k.read(file), "$1: 0"))
+	k.write(file, nvidiaMakesNodes().ReplaceAllString(k.read(file), "$1: 0"))
 	entries, _ := os.ReadDir(k.root + file)
 	for _, entry := range entries {
 		k.copyNVIDIA(path.Join(name, entry.Name()))
@@ -161,7 +161,7 @@ func (k *kernel) findNVIDIA(n sandbox.DeviceNode) (address, information string) 
 	gpus, _ := os.ReadDir(k.root + nvidiaDir + "/gpus")
 	for _, gpu := range gpus {
 		text := k.read(path.Join(nvidiaDir, "gpus", gpu.Name(), "information"))
-		if minor := nvidiaMinor.FindStringSubmatch(text); minor != nil && n.Path == "/dev/nvidia"+minor[1] {
+		if minor := nvidiaMinor().FindStringSubmatch(text); minor != nil && n.Path == "/dev/nvidia"+minor[1] {
 			return gpu.Name(), text
 		}
 	}

@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/client/lazyregexp"
 	"holdfast/sandbox"
 )
 
@@ -78,7 +78,7 @@ func (inv *inventory) try(ctx context.Context, rt *sandbox.Runtime, u *unit, spe
 }
 
 // ownPaths differ between the host and every sandbox.
-var ownPaths = regexp.MustCompile(`^/(tmp|dev/shm|dev/tty|proc/(self|thread-self|\d+))(/|$)`)
+var ownPaths = lazyregexp.New(`^/(tmp|dev/shm|dev/tty|proc/(self|thread-self|\d+))(/|$)`)
 
 // isLack reports whether a failure may be the sandbox's doing. Programs look for many files that are nowhere.
 func isLack(f sandbox.FailedPath) bool {

@@ -4,25 +4,25 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/internal/security/events"
 )
 
 var (
-	pathParameter = regexp.MustCompile(`\{[^}]*\}`)
+	pathParameter = lazyregexp.New(`\{[^}]*\}`)
 	// mayBePublic is independent of what the routes declare.
-	mayBePublic = regexp.MustCompile(`^\w+ /($|ui\b|healthz$|readyz$|settledz$|openapi\.|mcp/health$|\.well-known/|oauth/|v1/auth/)`)
+	mayBePublic = lazyregexp.New(`^\w+ /($|ui\b|healthz$|readyz$|settledz$|openapi\.|mcp/health$|\.well-known/|oauth/|v1/auth/)`)
 )
 
 // inert adds a repeated parameter, which is refused right after authorization.
 // No handler runs even if a control is missing.
-func inert(route string) string { return pathParameter.ReplaceAllString(route, "t0") + "?x=1&x=2" }
+func inert(route string) string { return pathParameter().ReplaceAllString(route, "t0") + "?x=1&x=2" }
 
 // documented returns the routes of the OpenAPI document, and whether each is public.
 func (p *probe) documented() map[string]bool {

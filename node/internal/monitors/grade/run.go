@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"regexp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/auth"
 	"holdfast/node/internal/security/events"
@@ -36,7 +36,7 @@ const (
 	parallelChecks = 8
 )
 
-var temporaryUser = regexp.MustCompile(`^holdfast-grade-[a-z2-7]{26}$`)
+var temporaryUser = lazyregexp.New(`^holdfast-grade-[a-z2-7]{26}$`)
 
 // Reserved reports whether a namespace belongs to the grade.
 func Reserved(namespace string) bool { return namespace == home || namespace == neighbour }

@@ -3,17 +3,17 @@ package identity
 import (
 	"cmp"
 	"iter"
-	"regexp"
 	"strings"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/security/sso"
 )
 
 // nameSuffix is what admit appends to the name from a provider.
-var nameSuffix = regexp.MustCompile(`\.[0-9a-f]{8}@[a-z0-9-]+$`)
+var nameSuffix = lazyregexp.New(`\.[0-9a-f]{8}@[a-z0-9-]+$`)
 
 func hintOf(id sso.Identity) string { return cmp.Or(nameHint().FindString(Normalize(id.Name)), "user") }
 
@@ -36,7 +36,7 @@ func accountOf(users iter.Seq[fsm.User], id sso.Identity) (found fsm.User, known
 			}
 			found, known = u, true
 		case id.AppSubject != "" && !strings.HasPrefix(u.Subject, sso.ObjectPrefix):
-			suspect = suspect || nameSuffix.ReplaceAllString(u.Name, "") == hintOf(id) || id.OtherClient && (u.Disabled || len(u.Factors) > 0)
+			suspect = suspect || nameSuffix().ReplaceAllString(u.Name, "") == hintOf(id) || id.OtherClient && (u.Disabled || len(u.Factors) > 0)
 		}
 	}
 	if !known && suspect {

@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
+
+	"holdfast/client/lazyregexp"
 )
 
 // Provider is the configuration of an identity provider.
@@ -51,7 +52,7 @@ var presets = map[string]struct{ issuer, api, scopes, conditions string }{
 	microsoft: {"https://login.microsoftonline.com", "https://graph.microsoft.com", "openid profile User.Read", "group, org"},
 }
 
-var tenantID = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+var tenantID = lazyregexp.New(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
 func (p Provider) issuer() string {
 	if p.Type == generic {

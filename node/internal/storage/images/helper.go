@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 )
 
@@ -24,7 +24,7 @@ const (
 	helperTTL = 10 * time.Second
 )
 
-var helperName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
+var helperName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
 // CheckHelpers checks the names of credential helpers, by registry.
 func CheckHelpers(helpers map[string]string) error {

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 	"golang.org/x/net/http/httpproxy"
 
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/internal/lib/outbound"
 )
@@ -294,12 +294,12 @@ func (g *guard) route(req *http.Request) (via http.RoundTripper, scheme string) 
 // refuse every private one, while the node's address rule knows which are allowed.
 const tokenAlias = "token-server.invalid"
 
-var realmAddress = regexp.MustCompile(`(?i)realm="https?://((?:[0-9.]+|\[[0-9a-f:]+\])(?::[0-9]+)?)[/"]`)
+var realmAddress = lazyregexp.New(`(?i)realm="https?://((?:[0-9.]+|\[[0-9a-f:]+\])(?::[0-9]+)?)[/"]`)
 
 func (g *guard) aliasTokenServer(header http.Header) {
 	challenges := header.Values("WWW-Authenticate")
 	for i, challenge := range challenges {
-		if at := realmAddress.FindStringSubmatchIndex(challenge); at != nil && strings.HasPrefix(strings.ToLower(challenge), "bearer") {
+		if at := realmAddress().FindStringSubmatchIndex(challenge); at != nil && strings.HasPrefix(strings.ToLower(challenge), "bearer") {
 			g.tokenServer.Store(new(challenge[at[2]:at[3]]))
 			challenges[i] = challenge[:at[2]] + tokenAlias + challenge[at[3]:]
 		}

@@ -7,13 +7,13 @@ import (
 	"io/fs"
 	"maps"
 	"net/http"
-	"regexp"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/name"
 
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/lifetime"
 )
@@ -31,7 +31,7 @@ const (
 )
 
 // plainHost has one spelling for each host and port, so that a policy can name it.
-var plainHost = regexp.MustCompile(`^([a-z0-9.-]*[a-z0-9]|\[[0-9a-f:]+\])(:[1-9][0-9]*)?$`)
+var plainHost = lazyregexp.New(`^([a-z0-9.-]*[a-z0-9]|\[[0-9a-f:]+\])(:[1-9][0-9]*)?$`)
 
 // Parse normalizes an image reference into Name and, if it has one, Digest.
 func Parse(reference string) (fsm.Image, error) {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/robfig/cron/v3"
 
+	"holdfast/client/lazyregexp"
 	"holdfast/client/units"
 )
 
@@ -29,8 +29,8 @@ type Cron struct {
 
 // crontab(5) allows 7 for Sunday, but the library does not.
 var (
-	rangeToSunday = regexp.MustCompile(`(?i)([1-6]|mon|tue|wed|thu|fri|sat|0)-(7|sun)(,|$)`)
-	sunday        = regexp.MustCompile(`(^|,)7(,|$)`)
+	rangeToSunday = lazyregexp.New(`(?i)([1-6]|mon|tue|wed|thu|fri|sat|0)-(7|sun)(,|$)`)
+	sunday        = lazyregexp.New(`(^|,)7(,|$)`)
 )
 
 // ParseCron reads five cron fields, a name such as @daily, or "@every DURATION".
@@ -52,7 +52,7 @@ func ParseCron(expr, zone string) (*Cron, error) {
 		}
 		return &Cron{every: every}, nil
 	case len(words) == 5:
-		words[4] = sunday.ReplaceAllString(rangeToSunday.ReplaceAllString(words[4], "$1-6,0$3"), "${1}0$2")
+		words[4] = sunday().ReplaceAllString(rangeToSunday().ReplaceAllString(words[4], "$1-6,0$3"), "${1}0$2")
 	}
 	parsed, err := cron.ParseStandard(strings.Join(words, " "))
 	fields, ok := parsed.(*cron.SpecSchedule)

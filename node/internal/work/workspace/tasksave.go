@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"syscall"
 	"time"
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
@@ -141,21 +141,21 @@ func taskFillError(ctx context.Context, a *attempt.Attempt, err error) error {
 	return &worker.SpecError{Err: err}
 }
 
-var anyDigest = regexp.MustCompile(`[0-9a-f]{64}`)
+var anyDigest = lazyregexp.New(`[0-9a-f]{64}`)
 
 // withoutDigests keeps those of a save and its chunks out of a result, which viewers can read.
 func withoutDigests(err error) error {
 	if !anyDigest.MatchString(err.Error()) {
 		return err
 	}
-	hidden := errors.New(anyDigest.ReplaceAllString(err.Error(), "(hidden)"))
+	hidden := errors.New(anyDigest().ReplaceAllString(err.Error(), "(hidden)"))
 	if _, final := errors.AsType[*worker.SpecError](err); final {
 		return &worker.SpecError{Err: hidden}
 	}
 	if outage, waits := errors.AsType[*attempt.Outage](err); waits {
 		reason := outage.WaitReason
-		reason.Subject = anyDigest.ReplaceAllString(reason.Subject, "")
-		reason.Text = anyDigest.ReplaceAllString(reason.Text, "(hidden)")
+		reason.Subject = anyDigest().ReplaceAllString(reason.Subject, "")
+		reason.Text = anyDigest().ReplaceAllString(reason.Text, "(hidden)")
 		return &attempt.Outage{WaitReason: reason}
 	}
 	return hidden
