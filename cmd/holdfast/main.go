@@ -116,7 +116,7 @@ func realMain() int {
 		InTTY: isTerminal(os.Stdin), OutTTY: isTerminal(os.Stdout), ErrTTY: isTerminal(os.Stderr),
 		Env:       os.LookupEnv,
 		Interrupt: stop,
-		Version:   buildInfo().Version,
+		Version:   ownVersion(),
 	}
 	return commands.Run(ctx, a, slurmcmd.Arguments(os.Args))
 }

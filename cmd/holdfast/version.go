@@ -48,6 +48,14 @@ func buildInfo() build {
 	return b
 }
 
+// ownVersion spares a stamped binary the parsing of its list of modules.
+func ownVersion() string {
+	if releaseVersion != "" {
+		return releaseVersion
+	}
+	return buildInfo().Version
+}
+
 func versionCmd(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version", Args: cli.ExactArgs(0),
