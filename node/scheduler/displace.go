@@ -69,6 +69,7 @@ func (p *planner) displace(class *pending, chosen choice) {
 	p.grantClaim(&waiter{turn: class.turn()}, claim{})
 	class.user.tenant.use(class.shape, 1)
 	p.addShare(class.user, class.shape)
+	p.addRestOfNode(w, class.shape, class.user.owner)
 	p.advance(class, 1)
 }
 

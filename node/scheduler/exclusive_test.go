@@ -1,6 +1,7 @@
 package scheduler_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -49,6 +50,34 @@ func TestExclusiveJobPreemptsAndIsPreempted(t *testing.T) {
 			r.pass(time.Minute)
 			if held := r.state.HoldingsOn(nodeID(0)); ordinary.node == "" || len(held) != 1 {
 				r.t.Errorf("%v: the ordinary job is on %q, and the node has %d jobs", kinds, ordinary.node, len(held))
+			}
+		})
+	}
+}
+
+func TestFairShareCountsTheNodeOfAnExclusiveJob(t *testing.T) {
+	const nodes, cpus, minutes = 6, 16, 6
+	for _, namespace := range []string{"", "lab"} {
+		simulate(t, slices.Repeat([]size{{cpus * 1000, gib, 0}}, nodes), func(r *rig) {
+			r.setQuota("lab", fsm.Quota{})
+			alone, shared := slurmJob(2, fsm.Exclusive), slurmJob(4, fsm.Shared)
+			alone.user, alone.namespace = "other", namespace
+			var jobs []job
+			for i := range 200 {
+				alone.duration = time.Duration(50+i%17) * time.Second
+				shared.duration = time.Duration(50+i%23) * time.Second
+				jobs = append(jobs, alone, shared)
+			}
+			r.submit(jobs...)
+			var held float64
+			for range minutes {
+				r.pass(time.Minute)
+				for _, w := range r.state.PlanView(0, 0).Workers {
+					held += float64(w.Sharers.Exclusive) / minutes
+				}
+			}
+			if held < 2 || held > 3.5 {
+				r.t.Errorf("in namespace %q, exclusive jobs held %.1f of %d nodes, want about half", namespace, held, nodes)
 			}
 		})
 	}

@@ -151,6 +151,7 @@ func (p *planner) count(shape *fsm.Shape, owner string, sign int64) {
 
 // run gives each class its turn, until the plan is full or all are set aside.
 func (p *planner) run() {
+	p.countExclusiveJobs()
 	p.moveClaimants()
 	p.lineUp()
 	for len(p.plan) < p.bounds.Tasks && len(p.line) > 0 {
@@ -282,6 +283,7 @@ func (p *planner) assign(class *pending, chosen choice) {
 	u := class.user
 	u.tenant.use(class.shape, 1)
 	p.addShare(u, class.shape)
+	p.addRestOfNode(&p.workers[chosen.at], class.shape, u.owner)
 	if takesAPlace := !class.shape.IsWorkspace() || class.shape.Devices != ""; takesAPlace {
 		u.served = p.past.started + uint64(len(p.plan))
 		u.tenant.turns += turnCost(u.tenant.Quota)

@@ -230,6 +230,7 @@ func (p *planner) reserveOn(w *waiter, at int) {
 	on.Take(wanted, 1)
 	w.on, w.kept = on, wanted
 	p.noteChange(at)
+	p.addRestOfNode(on, w.shape, w.user.owner)
 	p.keep(w, on.ID, w.shape.Charge(), nextStart)
 }
 
