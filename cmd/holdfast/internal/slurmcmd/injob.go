@@ -88,7 +88,8 @@ func (in *invocation) judgeInJob(ctx context.Context, err error) error {
 func (in *invocation) failsJob(err error, socket, piped bool) bool {
 	switch in.verb() {
 	case "squeue", "sacct":
-		return piped && in.hidesJobs(err, socket)
+		// Without the socket every list fails, and scripts that only log one rely on going on.
+		return socket && piped && in.hidesJobs(err)
 	case "show", "ping", "sinfo", "sacctmgr", "sshare":
 		return false
 	case "sbatch":
@@ -100,18 +101,15 @@ func (in *invocation) failsJob(err error, socket, piped bool) bool {
 }
 
 // hidesJobs reports whether the reader of a failed list would take other jobs for finished.
-func (in *invocation) hidesJobs(err error, socket bool) bool {
+func (in *invocation) hidesJobs(err error) bool {
 	_, requestFailed := errors.AsType[*client.CallError](err)
 	refs, _ := in.refs(in.words) // an invalid list names no job
 	env := in.self.Variables
 	beyondOwnArray := slices.ContainsFunc(refs, func(r slurm.Ref) bool {
 		return r.JobID() != env["HOLDFAST_JOB_ID"] && r.TaskID() != env["HOLDFAST_TASK_ID"]
 	})
-	switch {
-	case len(refs) == 0:
-		return requestFailed && socket
-	case in.name() == "sacct": // with a header, or for its own array, it is a report of usage
-		return requestFailed && (socket || beyondOwnArray && in.given.Has("noheader"))
+	if in.name() == "sacct" {
+		return requestFailed
 	}
 	return requestFailed || beyondOwnArray && !errors.Is(err, errUnknownJob)
 }

@@ -29,16 +29,19 @@ func TestWhichErrorsFailTheJob(t *testing.T) {
 		{command: sbatch(), err: closed, fails: true},
 		{command: sbatch(), args: "--wait", err: errors.New("the child has failed"), submitted: true},
 		{command: squeue(), args: "-j 8", err: closed},
-		{command: squeue(), args: "-j 8", err: closed, piped: true, fails: true},
-		{command: squeue(), args: "-j 7", err: closed, piped: true, fails: true},
+		{command: squeue(), args: "-j 8", err: closed, piped: true},
+		{command: squeue(), args: "-j 7", err: closed, piped: true},
 		{command: squeue(), args: "--me", err: closed, piped: true},
 		{command: squeue(), args: "--me", err: answer(client.CodeUnauthenticated), piped: true, fails: true},
 		{command: squeue(), args: "-j 8", err: errUnknownJob, piped: true},
 		{command: squeue(), args: "-j 8", err: unsupported, piped: true, fails: true},
 		{command: squeue(), args: "-j 1000000009", err: unsupported, piped: true},
+		{command: sacct(), args: "-j 8", err: answer(client.CodeUnauthenticated), piped: true, fails: true},
+		{command: sacct(), args: "-j 8", err: answer(client.CodeUnauthenticated)},
+		{command: sacct(), args: "-j 8", err: unsupported, piped: true},
 		{command: sacct(), args: "-j 8", err: closed, piped: true},
 		{command: sacct(), args: "-n -j 7", err: closed, piped: true},
-		{command: sacct(), args: "-n -j 7,8", err: closed, piped: true, fails: true},
+		{command: sacct(), args: "-n -j 7,8", err: closed, piped: true},
 	} {
 		given, words, err := slurm.NewParser(c.command.options).Parse(strings.Fields(c.args), c.command.mixed)
 		if err != nil {
