@@ -28,7 +28,7 @@ func (m *machine) queuePlacesFor(j *Job, plan *StepPlan) int64 {
 	if shape.Preemptible { // its own victims must not make it create more
 		ordinarily = ceiling - secondTenth - queued
 	}
-	if m.hasWorkInLine(userKey{ShapeNamespace(n.Name), j.Owner}, rank(n.Quota.CapPriority(shape.Priority), shape.Preemptible)) {
+	if m.hasWorkInLine(userKey{ShapeNamespace(n.Name), j.Owner}, shape.rankAt(n.Quota.CapPriority(shape.Priority))) {
 		return ordinarily
 	}
 	return max(ordinarily, (min(left, secondTenth)+1)/2) // the other half is for the next user

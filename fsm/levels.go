@@ -286,6 +286,9 @@ const ManyGroupsLevel = 12
 // CommandRecordLevel is the feature level of TaskCommands.
 const CommandRecordLevel = 12
 
+// SweepLevel is the feature level of Shape.Sweep.
+const SweepLevel = 12
+
 // JobSocketLevel is the feature level of Spec.JobSocket, SubmitJob.Parent and User.SignOuts.
 const JobSocketLevel = 12
 

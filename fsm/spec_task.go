@@ -148,6 +148,10 @@ type Shape struct {
 	Preemptible bool `cbor:"360,keyasint,omitempty" level:"10,preemptible"`
 
 	Sharing Sharing `cbor:"520,keyasint,omitempty" level:"12,slurm"`
+
+	// Sweep starts the task after its owner's other ordinary tasks of the same priority.
+	// It changes neither its turn against other users, nor what it preempts.
+	Sweep bool `cbor:"640,keyasint,omitempty" level:"12,sweep"`
 }
 
 // Label is a key and a value on a task or a node.

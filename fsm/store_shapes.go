@@ -86,6 +86,7 @@ func placementShape(s *Shape) Shape {
 		OtherGPUs:        s.OtherGPUs,
 		Preemptible:      s.Preemptible,
 		Sharing:          s.Sharing,
+		Sweep:            s.Sweep,
 	}
 	if s.BatchSize > 0 { // batches are filled from a line that has only their step
 		placement.BatchSize = s.BatchSize

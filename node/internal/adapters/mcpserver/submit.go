@@ -10,6 +10,7 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/storage/workcopy"
+	"holdfast/node/internal/work/jobs"
 	"holdfast/node/internal/work/taskspec"
 	"holdfast/node/internal/work/workspace"
 )
@@ -151,10 +152,7 @@ func (c *call) submitSweep(ctx context.Context, spec client.TaskSpec, a submitTa
 	if err := checkSweepVolumes(spec.Volumes); err != nil {
 		return submitReport{}, err
 	}
-	caller := requestOf(ctx).Caller
-	asked := cmp.Or(spec.Priority, new(fsm.DefaultPriority))
-	spec.Priority = new(c.host.State.SweepPriority(caller.Namespace, caller.Principal, *asked))
-	j, err := c.SubmitJob(ctx, client.JobSpec{Name: a.Name, Steps: []client.StepSpec{{TaskSpec: spec, Lines: a.Items}}}, c.once...)
+	j, err := c.SubmitJob(jobs.AsSweep(ctx), client.JobSpec{Name: a.Name, Steps: []client.StepSpec{{TaskSpec: spec, Lines: a.Items}}}, c.once...)
 	if err != nil {
 		return submitReport{}, err
 	}

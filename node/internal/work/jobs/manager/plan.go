@@ -84,6 +84,9 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 				return nil, p
 			}
 		}
+		if p := m.planSweep(ctx, &plan.Steps[i]); p != nil {
+			return nil, p
+		}
 		if p := m.planBatch(spec.Steps[i].Batch, &plan.Steps[i]); p != nil {
 			return nil, p
 		}
@@ -117,6 +120,18 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 		return nil, err
 	}
 	return plan, nil
+}
+
+// planSweep marks the step of a sweep. Below fsm.SweepLevel, that is an array like any other.
+func (m *Manager) planSweep(ctx context.Context, step *fsm.StepPlan) *problem.Error {
+	if !jobs.IsSweep(ctx) || m.Host.State.RequireLevel(fsm.SweepLevel, "").Code != fsm.OK {
+		return nil
+	}
+	spec := step.Template()
+	spec.Shape.Sweep = true
+	sub, p := taskspec.Encode(spec)
+	step.Spec = sub.Spec
+	return p
 }
 
 // planElements stores a step's keys, lines and items.
