@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"path"
 	"slices"
 	"strings"
 	"syscall"
@@ -83,10 +82,6 @@ func showJob(e environ) error {
 	if err != nil {
 		return err
 	}
-	log := e.fileName(e["SLURM_JOB_STDOUT"])
-	if !path.IsAbs(log) {
-		log = dir + "/" + log
-	}
 	_, err = fmt.Print(strings.Join([]string{
 		"JobId=" + e["SLURM_JOB_ID"] + " JobName=" + e["SLURM_JOB_NAME"],
 		"UserId=" + e["SLURM_JOB_USER"] + "(" + e["SLURM_JOB_UID"] + ")",
@@ -97,7 +92,7 @@ func showJob(e environ) error {
 		"NumNodes=1 NumCPUs=" + e["SLURM_CPUS_ON_NODE"],
 		"Command=" + cmp.Or(e["SLURM_JOB_COMMAND"], "(null)"),
 		"WorkDir=" + dir,
-		"StdOut=" + log,
+		"StdOut=" + e.logPath(dir),
 	}, "\n   "), "\n\n")
 	return err
 }

@@ -18,6 +18,15 @@ func (e environ) fileName(pattern string) string {
 	})
 }
 
+// logPath returns that of the job's output, given the directory in which it started.
+func (e environ) logPath(dir string) string {
+	log := e.fileName(e["SLURM_JOB_STDOUT"])
+	if path.IsAbs(log) {
+		return log
+	}
+	return dir + "/" + log
+}
+
 // hasSymbol reports whether a pattern has a symbol with one of some letters.
 func hasSymbol(pattern, letters string) bool {
 	values := map[byte]string{}

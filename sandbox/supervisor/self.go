@@ -10,4 +10,6 @@ type Self struct {
 	Variables map[string]string
 	// Environ is the command's own environment without those, for a job that it submits.
 	Environ []string
+	// Log is the path of the job's output file.
+	Log string
 }

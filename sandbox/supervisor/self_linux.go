@@ -25,12 +25,16 @@ func ReadSelf() (*Self, error) {
 	}
 	settings, settingsErr := readSettings()
 	info, statErr := os.Stat(defaultsFile)
-	text, err := os.ReadFile(defaultsFile)
+	defaults, err := readDefaults()
 	if err := cmp.Or(err, settingsErr, statErr); err != nil {
 		return nil, err
 	}
-	defaults := parseEnviron(strings.Split(string(text), "\x00"))
-	return &Self{settings, info.ModTime(), defaults, parseEnviron(os.Environ()).without(defaults).list()}, nil
+	return &Self{settings, info.ModTime(), defaults, parseEnviron(os.Environ()).without(defaults).list(), defaults.logPath(defaults["PWD"])}, nil
+}
+
+func readDefaults() (environ, error) {
+	text, err := os.ReadFile(defaultsFile)
+	return parseEnviron(strings.Split(string(text), "\x00")), err
 }
 
 // FailJob makes the job fail even if its script goes on and succeeds.

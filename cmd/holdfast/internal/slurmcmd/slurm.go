@@ -101,7 +101,9 @@ func (c command) cobra(a *cli.App) *cobra.Command {
 		PersistentPreRunE: func(*cobra.Command, []string) error { return nil }, // the root's checks are for holdfast's flags
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in := &invocation{App: a, command: c}
-			return in.report(cmd.Context(), in.judgeInJob(cmd.Context(), in.start(cmd, args)))
+			err := in.start(cmd, args)
+			in.judgeListOfChildren(cmd.Context(), err)
+			return in.report(cmd.Context(), in.judgeInJob(cmd.Context(), err))
 		},
 	}
 }
