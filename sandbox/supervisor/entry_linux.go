@@ -17,7 +17,11 @@ func init() {
 		exit("slurmstepd", runProgram(os.Args[1], os.Args[2:]))
 	case len(os.Args) > 0 && slices.Contains(linkedCommands, path.Base(os.Args[0])) && inJob():
 		name := path.Base(os.Args[0])
-		handled, err := runLocally(name, os.Args[1:], parseEnviron(os.Environ()))
+		job, err := readDefaults() // a script may have put a child's ID in SLURM_JOB_ID
+		if err != nil {
+			job = parseEnviron(os.Environ())
+		}
+		handled, err := runLocally(name, os.Args[1:], job)
 		if handled { // otherwise the whole binary starts, and uses the job's socket
 			exit(name, err)
 		}
