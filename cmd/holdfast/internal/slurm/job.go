@@ -44,6 +44,9 @@ type Submission struct {
 	Limits  supervisor.Limits
 	Environ []string // NAME=VALUE
 
+	// ParentEnviron is set inside a job. It also has the variables that describe that job, which --export can name.
+	ParentEnviron []string
+
 	// LoginEnviron returns the variables of a fresh login, for jobs that do not export all.
 	LoginEnviron func() []string
 	// Resolve follows the links in the path of a directory.

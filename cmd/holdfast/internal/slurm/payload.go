@@ -81,6 +81,7 @@ func (b *builder) store(bundle []byte) {
 func (b *builder) exported() []string {
 	o, given := b.Options.Last("export")
 	items := supervisor.SplitExport(o.Value)
+	b.assignFromParent(items)
 	var environ []string
 	switch first := strings.ToUpper(items[0]); {
 	case !given || first == "ALL":
@@ -112,6 +113,16 @@ func (b *builder) exported() []string {
 		b.warnings = append(b.warnings, fmt.Sprintf("the job cannot see %s, so its HOME is that of the account %s: set HOME to a shared directory", b.Home, b.Cluster.HostAccount.Name))
 	}
 	return environ
+}
+
+// assignFromParent adds its value to each name of a variable that a child would not inherit.
+func (b *builder) assignFromParent(items []string) {
+	for i, item := range items {
+		named := func(variable string) bool { return strings.HasPrefix(variable, item+"=") }
+		if at := slices.IndexFunc(b.ParentEnviron, named); at >= 0 && !slices.ContainsFunc(b.Environ, named) {
+			items[i] = b.ParentEnviron[at]
+		}
+	}
 }
 
 func isHome(variable string) bool { return strings.HasPrefix(variable, "HOME=") }

@@ -177,7 +177,7 @@ func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *clie
 	s.UID, s.GID, s.Limits = os.Getuid(), os.Getegid(), supervisor.InheritedLimits()
 	s.Umask, s.Environ, s.Resolve = umask(), os.Environ(), in.hostDir
 	if in.self != nil {
-		s.Environ = in.self.Environ
+		s.Environ, s.ParentEnviron = in.self.Environ, os.Environ()
 	}
 	var loginErr error
 	s.LoginEnviron = func() (environ []string) {
