@@ -44,7 +44,7 @@ func fillDir(p *Payload) (*os.File, error) {
 	} else {
 		files[scriptFile] = p.Script
 	}
-	err := errors.Join(os.Mkdir(Dir+"/bin", 0o700), syscall.Mkfifo(controlPipe, 0o600))
+	err := errors.Join(os.Mkdir(Dir+"/bin", 0o700), os.Mkdir(tasksDir, 0o700), syscall.Mkfifo(controlPipe, 0o600))
 	for name, text := range files {
 		err = errors.Join(err, os.WriteFile(name, []byte(text), 0o700))
 	}

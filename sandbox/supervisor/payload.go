@@ -47,6 +47,7 @@ type Settings struct {
 	Requeue     bool             `json:"requeue,omitempty"`
 	Preemptible bool             `json:"preemptible,omitempty"`
 	SharesWork  bool             `json:"shares_work,omitempty"` // a mount lies under /work
+	SlurmRules  bool             `json:"slurm_rules,omitempty"` // its partition's
 	Grace       time.Duration    `json:"grace,omitempty"`
 	Devices     map[string]int64 `json:"devices,omitempty"`
 	Umask       int              `json:"umask,omitempty"`

@@ -142,7 +142,7 @@ func send(name, target string, script int) (sent bool) {
 	signal := unix.SignalNum("SIG" + name)
 	switch {
 	case target == "steps" || script == 0:
-		return signalAll(processesWith("SLURM_STEP_ID"), signal)
+		return signalAll(stepProcesses(), signal)
 	case target == "batch":
 		return signalAll([]int{script}, signal)
 	}

@@ -87,9 +87,12 @@ func (s *step) shareAmongTasks(env, node environ) {
 	}
 }
 
-// rankEnviron returns the variables of one of several tasks.
+// rankEnviron returns the variables of one task. A single one gets none of MPI's, since it may be mpirun.
 func (s *step) rankEnviron(rank int, step environ) environ {
 	env := maps.Clone(step)
+	if s.tasks == 1 {
+		return env
+	}
 	env.set("SLURM_PROCID SLURM_LOCALID PMI_RANK", strconv.Itoa(rank))
 	var ranks []string
 	for other := range s.tasks {

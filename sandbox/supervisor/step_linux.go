@@ -2,6 +2,7 @@ package supervisor
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -36,7 +37,12 @@ func runStep(descriptor string, words []string) error {
 	if s.given.has("time") {
 		fmt.Fprintln(os.Stderr, "srun: warning: only the job's time limit applies")
 	}
+	if !settings.Interactive && signal.Ignored(unix.SIGINT) {
+		// A shell ignores it for a command in the background. Unlike that, a handler is not inherited.
+		signal.Notify(make(chan os.Signal, 1), unix.SIGINT)
+	}
 	s.grace = settings.Grace
+	s.stays = s.tasks > 1 || settings.SlurmRules && !s.given.has("pty") && !isTerminal(os.Stdin)
 	return s.run(s.environ(id, caller, parseEnviron(node)), caller["PATH"])
 }
 
@@ -59,13 +65,13 @@ func (s *step) environ(id int, caller, node environ) environ {
 	return env
 }
 
-// run starts the step's tasks. A single one without --label replaces this process, so such a step costs nothing.
+// run starts the step's tasks. Unless srun stays or has --label, the task replaces this process, so such a step costs nothing.
 func (s *step) run(env environ, callersPath string) error {
 	dir := s.given["chdir"]
 	if _, err := os.Stat(dir + "/"); err != nil {
 		return refuse("%s is not a directory", dir)
 	}
-	if s.tasks > 1 {
+	if s.stays {
 		return s.runTasks(env, callersPath)
 	}
 	files, err := s.streams(env).open(env)
@@ -83,6 +89,7 @@ func (s *step) run(env environ, callersPath string) error {
 			return err
 		}
 	}
+	recordTask(os.Getpid())
 	return becomeTask(s.command, env)
 }
 
@@ -109,6 +116,11 @@ func relayedSignals() <-chan os.Signal {
 	return signals
 }
 
+func isTerminal(file *os.File) bool {
+	_, err := unix.IoctlGetTermios(int(file.Fd()), unix.TCGETS)
+	return err == nil
+}
+
 // runLabelled stays to wait for the command's last line, and passes its own signals on.
 func runLabelled(command []string, env environ, files [3]*os.File) error {
 	lines, output, err := os.Pipe()
@@ -117,8 +129,7 @@ func runLabelled(command []string, env environ, files [3]*os.File) error {
 	}
 	signals := relayedSignals()
 	// In a process group of its own, the command gets a signal to the whole job only once. It could not read a terminal there.
-	_, err = unix.IoctlGetTermios(int(files[0].Fd()), unix.TCGETS)
-	ownGroup := err != nil
+	ownGroup := !isTerminal(files[0])
 	pid, err := startTask(command, env, [3]*os.File{files[0], output, files[2]}, ownGroup)
 	output.Close()
 	if err != nil {
@@ -128,7 +139,7 @@ func runLabelled(command []string, env environ, files [3]*os.File) error {
 	if ownGroup {
 		target = -pid
 	}
-	_ = tell("relay", pid) // without a supervisor, there is no second signal
+	announceTask(pid)
 	go func() {
 		for received := range signals {
 			signalAll([]int{target}, received.(syscall.Signal))
@@ -151,6 +162,11 @@ func copyLabelled(w io.Writer, r io.Reader, label string) error {
 		part, err := lines.ReadSlice('\n')
 		if len(part) > 0 {
 			out = append(out, part...)
+			if label == "" { // further whole lines share the write
+				more, _ := lines.Peek(lines.Buffered())
+				whole, _ := lines.Discard(bytes.LastIndexByte(more, '\n') + 1)
+				out = append(out, more[:whole]...)
+			}
 			if _, err := w.Write(out); err != nil {
 				return err
 			}

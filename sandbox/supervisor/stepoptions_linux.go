@@ -79,7 +79,8 @@ type step struct {
 	ownCPUs  bool // it names them itself
 	overlaps bool // it need not wait for CPUs
 
-	// These are for several tasks.
+	// These are for runTasks.
+	stays bool          // srun stays beside the tasks, and copies their output
 	gpus  []string      // by rank; see gpusOf
 	grace time.Duration // the job's
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/signal"
 	"slices"
@@ -34,7 +35,8 @@ type supervisor struct {
 
 	script  int // its process and group; 0 in an interactive job
 	steps   stepQueue
-	relayed map[int]bool // process groups that get SIGTERM through their srun
+	relayed map[int]int  // process groups that get SIGTERM through their srun, and its process
+	sruns   map[int]bool // the processes of the steps that wait or run
 	session session
 
 	stopping, requeued, cancelled bool
@@ -44,7 +46,7 @@ type supervisor struct {
 }
 
 func supervise() (err error) {
-	s := &supervisor{env: jobEnviron(), node: bufio.NewReader(os.Stdin), log: os.Stderr, events: make(chan func()), relayed: map[int]bool{}}
+	s := &supervisor{env: jobEnviron(), node: bufio.NewReader(os.Stdin), log: os.Stderr, events: make(chan func()), relayed: map[int]int{}, sruns: map[int]bool{}}
 	s.steps.free = number(s.env["SLURM_CPUS_ON_NODE"])
 	terms := make(chan os.Signal, 1)
 	signal.Notify(terms, syscall.SIGTERM)
@@ -161,9 +163,10 @@ func (s *supervisor) serve(verb, argument string) {
 	case "step":
 		s.addStep(number(argument))
 	case "relay":
-		s.relayed[number(argument)] = true
+		task, srun, _ := strings.Cut(argument, " ")
+		s.relayed[number(task)] = number(srun)
 	case "relayed":
-		delete(s.relayed, number(argument))
+		s.dropRelayed(number(argument))
 	case "refused":
 		s.refused = cmp.Or(s.refused, argument)
 	case "requeue":
@@ -222,7 +225,7 @@ func (s *supervisor) sendTerm() {
 		s.code, s.done = terminatedCode, true
 		return
 	}
-	signalAll(slices.DeleteFunc(s.groups(), func(group int) bool { return s.relayed[-group] }), syscall.SIGTERM)
+	signalAll(slices.DeleteFunc(s.groups(), func(group int) bool { return s.relayed[-group] != 0 }), syscall.SIGTERM)
 }
 
 // groups returns those of the script and its descendants, for signalAll. Programs such as timeout start their own.
@@ -231,7 +234,8 @@ func (s *supervisor) groups() []int {
 		return nil
 	}
 	groups := []int{-s.script}
-	for _, pid := range processesWith("SLURM_TASK_PID") {
+	// An srun that stays beside its tasks has no variables.
+	for _, pid := range slices.AppendSeq(processesWith("SLURM_TASK_PID"), maps.Keys(s.sruns)) {
 		group, _ := syscall.Getpgid(pid) // -1 if it has ended
 		if group > 1 && group != syscall.Getpgrp() && !slices.Contains(groups, -group) {
 			groups = append(groups, -group)

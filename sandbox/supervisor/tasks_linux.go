@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// taskGroup is a running step of several tasks, each in a process group of its own.
+// taskGroup is a running step whose srun stays. Each task is in a process group of its own.
 // One goroutine owns it, and the others send it functions.
 type taskGroup struct {
 	*step
@@ -65,6 +65,10 @@ func (s *step) runTasks(env environ, callersPath string) error {
 }
 
 func (g *taskGroup) start(rank int, files [3]*os.File) error {
+	env := g.rankEnviron(rank, g.env)
+	if g.tasks == 1 {
+		return g.launch(rank, env, files)
+	}
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
@@ -77,21 +81,25 @@ func (g *taskGroup) start(rank int, files [3]*os.File) error {
 		return err
 	}
 	defer syscall.Close(inherited)
-	env := g.rankEnviron(rank, g.env)
 	env["PMI_FD"] = fmt.Sprint(inherited)
 	env.keepRankInContainers()
-	pid, err := startTask(g.command, env, files, true)
-	if err != nil {
-		return err
-	}
-	g.groups[rank], g.pmi.tasks[rank] = -pid, ours
-	_ = tell("relay", pid) // without a supervisor, there is no second signal
+	g.pmi.tasks[rank] = ours
 	go func() {
 		for requests := bufio.NewScanner(ours); requests.Scan(); {
 			line := requests.Text()
 			g.events <- func() { g.stopFor(g.pmi.serve(rank, line)) }
 		}
 	}()
+	return g.launch(rank, env, files)
+}
+
+func (g *taskGroup) launch(rank int, env environ, files [3]*os.File) error {
+	pid, err := startTask(g.command, env, files, true)
+	if err != nil {
+		return err
+	}
+	g.groups[rank] = -pid
+	announceTask(pid)
 	go func() {
 		code := awaitChild(pid)
 		_ = tell("relayed", pid)

@@ -20,7 +20,8 @@ const inputChunkBytes, inputChunks = 32 << 10, 128
 
 // taskStreams connects the tasks of a step to its input and output.
 type taskStreams struct {
-	files [][3]*os.File // by rank
+	files      [][3]*os.File // by rank
+	unbuffered bool          // output is copied without waiting for the end of its line
 
 	theirs  []*os.File // the tasks' ends of pipes
 	inputs  []*os.File // srun's ends
@@ -33,11 +34,11 @@ type taskStreams struct {
 
 // openTaskStreams opens every file before a task starts, so that none empties what another has written.
 func openTaskStreams(s *step, env environ) (*taskStreams, error) {
-	t := &taskStreams{}
+	t := &taskStreams{unbuffered: s.given.has("unbuffered")}
 	for rank := range s.tasks {
 		patterns := s.streamsOf(rank, env)
 		files, err := patterns.open(s.rankEnviron(rank, env))
-		if err == nil && patterns.input == "" {
+		if err == nil && patterns.input == "" && s.tasks > 1 {
 			files[0], err = t.addInput()
 		}
 		label := ""
@@ -45,8 +46,9 @@ func openTaskStreams(s *step, env environ) (*taskStreams, error) {
 			label = fmt.Sprintf("%*d: ", len(strconv.Itoa(s.tasks-1)), rank)
 		}
 		for i, pattern := range []string{patterns.output, cmp.Or(patterns.errors, patterns.output)} {
-			mayMixLines := !hasSymbol(pattern, "t") && !s.given.has("unbuffered")
-			if err == nil && (mayMixLines || label != "") {
+			// Given a shared file itself, a task would break up others' lines, and empty it by opening /dev/stdout.
+			shared := !hasSymbol(pattern, "t")
+			if err == nil && (shared || label != "") {
 				files[1+i], err = t.addOutput(files[1+i], label)
 			}
 		}
@@ -79,7 +81,7 @@ func (t *taskStreams) addInput() (*os.File, error) {
 	return theirs, err
 }
 
-// addOutput returns a pipe whose lines are written to a file one by one.
+// addOutput returns a pipe that is copied to a file.
 func (t *taskStreams) addOutput(file *os.File, label string) (*os.File, error) {
 	ours, theirs, err := os.Pipe()
 	if err != nil {
@@ -88,7 +90,12 @@ func (t *taskStreams) addOutput(file *os.File, label string) (*os.File, error) {
 	t.theirs, t.outputs = append(t.theirs, theirs), append(t.outputs, ours)
 	t.copies.Go(func() {
 		defer ours.Close()
-		err := copyLabelled(file, &taskOutput{pipe: ours}, label)
+		var err error
+		if output := (&taskOutput{pipe: ours}); t.unbuffered && label == "" {
+			_, err = io.Copy(file, output)
+		} else {
+			err = copyLabelled(file, output, label)
+		}
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.err = cmp.Or(t.err, err)

@@ -74,6 +74,7 @@ func (s *supervisor) addStep(pid int) {
 	}
 	t := turn{pid: pid, number: s.steps.next}
 	s.steps.next++
+	s.sruns[pid] = true
 	// A step that is invalid starts at once, and reports that itself.
 	if step, err := parseStep(words[stubWords:], parseEnviron(variables), s.Devices); err == nil && !step.overlaps {
 		t.cpus = min(step.tasks*step.cpus, number(s.env["SLURM_CPUS_ON_NODE"]))
@@ -138,7 +139,9 @@ func readGrant(pipe io.Reader) (step int, env environ, err error) {
 
 func (s *supervisor) endStep(t turn) {
 	defer collectGarbage()
+	delete(s.sruns, t.pid)
 	killed := s.killLeftovers(t.number)
+	s.endTasks(t.pid)
 	if killed {
 		fmt.Fprintf(s.log, "srun: warning: step %d has ended, so its remaining processes were killed\n", t.number)
 	}
