@@ -14,6 +14,9 @@ import (
 	"time"
 )
 
+// leftoverDelay lets a filter of a step that has ended, as in >(tee log), write its last output.
+const leftoverDelay = 100 * time.Millisecond
+
 // leftoverPause separates the rounds in which a step's remaining processes are killed, since they may fork meanwhile.
 const leftoverPause = time.Second
 
@@ -140,12 +143,17 @@ func readGrant(pipe io.Reader) (step int, env environ, err error) {
 func (s *supervisor) endStep(t turn) {
 	defer collectGarbage()
 	delete(s.sruns, t.pid)
-	killed := s.killLeftovers(t.number)
+	s.after(leftoverDelay, func() { s.clearStep(t.number) })
 	s.endTasks(t.pid)
-	if killed {
-		fmt.Fprintf(s.log, "srun: warning: step %d has ended, so its remaining processes were killed\n", t.number)
-	}
 	s.grant(s.steps.remove(t))
+}
+
+func (s *supervisor) clearStep(step int) {
+	defer collectGarbage()
+	killed := s.killLeftovers(step)
+	if killed {
+		fmt.Fprintf(s.log, "srun: warning: step %d has ended, so its remaining processes were killed\n", step)
+	}
 }
 
 // stepMark names a variable that all processes of a step inherit.
