@@ -12,12 +12,19 @@ func TestContainersNeedARule(t *testing.T) {
 	for rules, want := range map[string]bool{
 		``:                                      false,
 		`permit (principal, action, resource);`: false,
-		`permit (principal, action == Action::"attach", resource == Device::"gpu");`:        false,
-		`permit (principal, action == Action::"attach", resource == Device::"containers");`: true,
+		`permit (principal, action == Action::"attach", resource == Device::"gpu");`:                                    false,
+		`permit (principal, action == Action::"attach", resource == Device::"containers");`:                             true,
+		`permit (principal, action == Action::"attach", resource);`:                                                     false,
+		`permit (principal, action, resource is Device) unless { resource == Device::"kvm" };`:                          false,
+		`permit (principal, action, resource) when { resource in [Device::"gpu", Device::"containers"] };`:              true,
+		`permit (principal, action, resource == Device::"containers"); forbid (principal, action, resource is Device);`: false,
 	} {
 		if refused := with(t, rules).Check("user:ada", fsm.RoleOperator, &fsm.Spec{Containers: true}); (refused == nil) != want {
 			t.Errorf("%s: %v", rules, refused)
 		}
+	}
+	if refused := with(t, "").Check("user:ada", fsm.RoleAdmin, &fsm.Spec{Containers: true}); refused != nil {
+		t.Errorf("an admin: %v", refused)
 	}
 }
 

@@ -26,6 +26,14 @@ func decidesDevices(rule *cedar.Policy) bool {
 	return decides
 }
 
+// decidesContainers leaves out a custom permit that does not name containers. One for every device
+// may have been written before there were containers, and an upgrade must not widen it.
+func decidesContainers(rule *cedar.Policy) bool {
+	decides := rule.Effect() == cedar.Forbid || rule.Position().Filename != ownRules
+	_ = visitNames(rule, func(id cedar.EntityUID) { decides = decides || id == uid(typeDevice, containersKind) }) // newRules reports errors
+	return decides
+}
+
 // namedDevices returns the kinds that the rules name, and one that stands for all others.
 func (r *rules) namedDevices() []cedar.EntityUID {
 	named := []cedar.EntityUID{uid(typeDevice, "any")}

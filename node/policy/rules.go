@@ -31,6 +31,8 @@ type rules struct {
 	hosts    []outbound.Pattern // that rules name
 	broken   error              // the text cannot be read: then nothing is granted
 
+	containers cedar.PolicyMap // the part of devices that decides on containers
+
 	known *lru.Cache[asker, partSet]
 }
 
@@ -65,6 +67,8 @@ func newRules(text string) *rules {
 	r.paths = slices.Sorted(maps.Keys(named))
 	r.devices = maps.Clone(r.set)
 	maps.DeleteFunc(r.devices, func(_ cedar.PolicyID, p *cedar.Policy) bool { return !decidesDevices(p) })
+	r.containers = maps.Clone(r.devices)
+	maps.DeleteFunc(r.containers, func(_ cedar.PolicyID, p *cedar.Policy) bool { return !decidesContainers(p) })
 	return r
 }
 
@@ -246,6 +250,9 @@ func (r *rules) ask(who cedar.Entity, action string, what cedar.EntityUID) (ceda
 		set = r.uploads
 	case actionAttach:
 		set = r.devices
+		if what == uid(typeDevice, containersKind) {
+			set = r.containers
+		}
 	}
 	return cedar.Authorize(set, world{who}, cedar.Request{Principal: who.UID, Action: uid(typeAction, action), Resource: what})
 }
