@@ -23,6 +23,8 @@ const (
 	proposeTimeout = 15 * time.Second
 	// revokePasses bounds how often tokens are sought that were issued while others were being revoked.
 	revokePasses = 10
+	// childPasses does the same for jobs that were submitted while their parents were being cancelled.
+	childPasses = 10
 )
 
 func propose(ctx context.Context, h *feature.Host, c *pipeline.Caller, kind fsm.CommandType, body any) (fsm.Result, error) {
@@ -38,6 +40,7 @@ type stopper struct {
 	caller *pipeline.Caller
 	tasks  []client.Leftover // yet to be cancelled
 	owners map[string]bool   // all that entries has found
+	jobs   map[string]bool   // those that it has tried to cancel
 }
 
 // entries also covers the tokens that s has revoked, which the state forgets below fsm.InventoryLevel.
@@ -70,6 +73,7 @@ func (s *stopper) stop(ctx context.Context, item client.Leftover) {
 			err = s.command(ctx, fsm.CmdChangeSchedule, fsm.ChangeSchedule{Ref: schedule.Ref()})
 		}
 	case fsm.OwnedJob:
+		s.jobs[item.ID] = true
 		id, _ := fsm.ParseJobID(item.ID)
 		err = s.command(ctx, fsm.CmdCancelJob, fsm.JobRef{ID: id})
 	case fsm.OwnedWorkspace:
@@ -129,10 +133,30 @@ func (s *stopper) revokeTokens(ctx context.Context, sel Selection, chosen func(f
 	}
 }
 
+// cancelChildren cancels the jobs that other work submitted before it was cancelled itself.
+// A cancelled task submits no more, so a pass that finds none is the last.
+func (s *stopper) cancelChildren(ctx context.Context, sel Selection) {
+	for pass := 1; ; pass++ {
+		before := len(s.jobs)
+		for o := range s.entries(sel, fsm.OwnedJob) {
+			switch {
+			case s.jobs[o.ID], !o.Mentions(client.ParentLabel):
+			case pass > childPasses:
+				s.add(show(o), problem.New(client.CodeConflict, "jobs keep submitting others: end that with 'holdfast user sign-out'"))
+			default:
+				s.stop(ctx, show(o))
+			}
+		}
+		if len(s.jobs) == before {
+			return
+		}
+	}
+}
+
 // Stop revokes the selected tokens and invitations, pauses the schedules, cancels the
 // jobs and tasks, and stops the workspaces. It deletes no files.
 func Stop(ctx context.Context, h *feature.Host, c *pipeline.Caller, sel Selection) client.Leftovers {
-	s := &stopper{report: newReport(sel.Namespace), host: h, caller: c}
+	s := &stopper{report: newReport(sel.Namespace), host: h, caller: c, jobs: map[string]bool{}}
 	s.revokeTokens(ctx, sel, revocable)
 	for o := range s.entries(sel) {
 		switch {
@@ -144,6 +168,7 @@ func Stop(ctx context.Context, h *feature.Host, c *pipeline.Caller, sel Selectio
 		}
 	}
 	s.cancelTasks(ctx)
+	s.cancelChildren(ctx, sel)
 	return s.Leftovers
 }
 

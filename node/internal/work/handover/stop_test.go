@@ -1,9 +1,11 @@
 package handover
 
 import (
+	"context"
 	"testing"
 	"time"
 
+	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/statetest"
@@ -53,6 +55,38 @@ func TestExpiredKeysAreRevokedToo(t *testing.T) {
 		_, err := s.Propose(t.Context(), admin.Principal, fsm.CmdRenewToken, fsm.RenewToken{ID: "old", Expires: s.Time.Add(time.Hour).UnixNano()})
 		if renewed, want := err == nil, command == "revoke-access"; renewed != want {
 			t.Errorf("after %s, the key can be renewed: %t, want %t", command, renewed, want)
+		}
+	}
+}
+
+// guards P8
+func TestStopCancelsJobsThatJobsSubmitMeanwhile(t *testing.T) {
+	spec, err := fsm.Marshal(fsm.Spec{Command: []string{"true"}, Shape: fsm.Shape{Labels: []fsm.Label{{Key: client.ParentLabel, Value: "t1"}}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	job := fsm.SubmitJob{Plan: fsm.JobPlan{Namespace: fsm.DefaultNamespace, Steps: []fsm.StepPlan{{Name: "a", Spec: spec}}}}
+	ann := Selection{Principal: "user:ann"}
+	for chain, wantLeft := range map[int]int{3: 0, 2 * childPasses: 1} {
+		s, submitted := statetest.New(t), 0
+		submit := func() {
+			submitted++
+			if _, err := s.Propose(t.Context(), ann.Principal, fsm.CmdSubmitJob, job); err != nil {
+				t.Fatal(err)
+			}
+		}
+		submit()
+		h := s.Host()
+		h.Propose = func(ctx context.Context, principal string, kind fsm.CommandType, body any) (fsm.Result, error) {
+			if kind == fsm.CmdCancelJob && submitted < chain {
+				submit() // each job submits the next just before its end
+			}
+			return s.Propose(ctx, principal, kind, body)
+		}
+		stopped := Stop(t.Context(), h, admin, ann)
+		left := List(h, ann).Counts["job"]
+		if left != wantLeft || stopped.Failed != wantLeft || stopped.Counts["job"] != submitted {
+			t.Errorf("a chain of %d: %d of %d jobs are left after %+v", chain, left, submitted, stopped)
 		}
 	}
 }
