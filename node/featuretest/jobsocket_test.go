@@ -133,8 +133,18 @@ func (lab *accountLab) testSocketToken(t *testing.T) {
 	head, inside := lab.startHead(t, lab.Client(t, token.Secret))
 	_, inChild := lab.startHead(t, inside)
 	loginWant(t, client.CodeForbidden, loginErr(inChild.CancelJob(ctx, head)))
+	loginWant(t, client.CodeForbidden, loginErr(inChild.WhoAmI(ctx)))
 	secretOK(t, lab.Admin.RevokeToken(ctx, token.ID))
 	loginWant(t, client.CodeUnauthenticated, loginErr(inChild.SubmitJob(ctx, lab.slurmJob())))
+	nodetest.Eventually(t, func() error {
+		events := accessMust(lab.Admin.Events(ctx, client.EventQuery{Principal: "token:" + token.ID}))(t).Events
+		for _, action := range []string{"cancel-job", "job-socket", "POST /v1/jobs"} {
+			if !slices.ContainsFunc(events, func(e client.Event) bool { return e.Action == action }) {
+				return fmt.Errorf("the token's events lack its job's %s: %+v", action, events)
+			}
+		}
+		return nil
+	})
 }
 
 func (lab *accountLab) testSocketRevocation(t *testing.T) {

@@ -43,7 +43,11 @@ func (p *Pipeline) recordsTokens() bool {
 }
 
 // PersonalToken returns the token for the records of a caller whose Principal does not name it, or "".
+// For a task, that is the token which submitted the first job of its chain.
 func (p *Pipeline) PersonalToken(c *Caller) string {
+	if c.Task != nil {
+		return c.Task.Spec.JobSocket.Token
+	}
 	if !c.Personal() || !p.recordsTokens() {
 		return ""
 	}

@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -98,7 +99,7 @@ func (p *Pipeline) Authenticate(ctx context.Context, cred Credential) (*Caller, 
 		request = redact(r.Method + " " + r.URL.Path)
 	}
 	record := p.recordOf(c, request, "", code)
-	record.Token = p.triedToken(c)
+	record.Token = cmp.Or(p.triedToken(c), record.Token)
 	p.note(record, "")
 	return nil, Errorf(code, "%s", err)
 }

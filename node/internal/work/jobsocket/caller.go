@@ -20,6 +20,10 @@ func taskOf(ctx context.Context) *attempt.Task {
 	return task
 }
 
+func callingTask(task *attempt.Task) *pipeline.Task {
+	return &pipeline.Task{ParentAttempt: fsm.ParentAttempt{Task: task.ID, Attempt: task.Attempt}, Spec: &task.Spec}
+}
+
 func (s *Service) identifier(next pipeline.Identifier) pipeline.Identifier {
 	return func(ctx context.Context, c *pipeline.Caller) error {
 		task := taskOf(ctx)
@@ -27,7 +31,7 @@ func (s *Service) identifier(next pipeline.Identifier) pipeline.Identifier {
 			return next(ctx, c)
 		}
 		c.Principal, c.Confined, c.Scopes = task.Owner, task.Namespace(), task.Spec.JobSocket.Scopes
-		c.Task = &pipeline.Task{ParentAttempt: fsm.ParentAttempt{Task: task.ID, Attempt: task.Attempt}, Spec: &task.Spec}
+		c.Task = callingTask(task)
 		err := s.checkOwner(task)
 		if err == nil {
 			err = identity.Feature.Of(s.host).ActAs(c, task.Spec.JobSocket.Since)

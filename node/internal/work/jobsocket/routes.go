@@ -56,7 +56,7 @@ func (g gate) denied(r *http.Request, p *problem.Error) {
 		return
 	}
 	task := taskOf(r.Context())
-	c := &pipeline.Caller{Credential: pipeline.Credential{Source: r.RemoteAddr}, Principal: task.Owner, ObjectNamespace: task.Namespace()}
+	c := &pipeline.Caller{Credential: pipeline.Credential{Source: r.RemoteAddr}, Principal: task.Owner, Task: callingTask(task), ObjectNamespace: task.Namespace()}
 	g.pipe.Denied(c, "job-socket", r.Method+" "+r.URL.Path, client.CodeForbidden)
 }
 
