@@ -21,6 +21,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node"
+	"holdfast/node/internal/monitors/grade"
 	"holdfast/node/nodetest"
 )
 
@@ -104,7 +105,7 @@ func TestInteropGrade(t *testing.T) {
 	if history := must(c.Admin.SecurityGrades(ctx)).Grades; len(history) != 2 || history[0].ID != 2 || history[0].Checks != nil {
 		t.Errorf("history: %+v", history)
 	}
-	if first := must(c.Admin.SecurityGrade(ctx, 1)); len(first.Checks) != 54 {
+	if first := must(c.Admin.SecurityGrade(ctx, 1)); len(first.Checks) != len(grade.IDs()) {
 		t.Errorf("stored grade: %+v", first)
 	}
 	g := must(c.Admin.RunSecurityGrade(ctx))
