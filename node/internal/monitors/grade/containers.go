@@ -30,7 +30,7 @@ func checkContainers(p *probe) string {
 		offering = append(offering, node.Name)
 	}
 	if len(offering) == 0 {
-		return "no node offers containers"
+		notApplicable("no node offers containers")
 	}
 	return "on " + some(offering, ", ") + ", tasks with containers " + containersGiveUp + "; no other tenant's work runs there now"
 }

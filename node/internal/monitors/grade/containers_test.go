@@ -5,6 +5,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/statetest"
 )
 
 func TestContainersBesideOtherTenants(t *testing.T) {
@@ -23,5 +24,12 @@ func TestContainersBesideOtherTenants(t *testing.T) {
 		if v.Status != want {
 			t.Errorf("beside %+v: %+v", other, v)
 		}
+	}
+}
+
+func TestContainersEarnNothingUnlessOffered(t *testing.T) {
+	p := &probe{run: &run{Service: &Service{host: statetest.New(t).Host()}}, ctx: t.Context()}
+	if v := judge(func() string { return checkContainers(p) }); v.Status != client.CheckNotApplicable {
+		t.Errorf("got %+v", v)
 	}
 }
