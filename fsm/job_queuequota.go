@@ -28,20 +28,20 @@ func (m *machine) queuePlacesFor(j *Job, plan *StepPlan) int64 {
 	if shape.Preemptible { // its own victims must not make it create more
 		ordinarily = ceiling - secondTenth - queued
 	}
-	if m.hasWorkInLine(userKey{ShapeNamespace(n.Name), j.Owner}, shape.rankAt(n.Quota.CapPriority(shape.Priority))) {
+	if m.hasWorkInLine(userKey{ShapeNamespace(n.Name), j.Owner}, shape.ownRankAt(n.Quota.CapPriority(shape.Priority))) {
 		return ordinarily
 	}
 	return max(ordinarily, (min(left, secondTenth)+1)/2) // the other half is for the next user
 }
 
-// hasWorkInLine reports whether a user has a ready task of at least some Rank.
+// hasWorkInLine reports whether a user has a ready task of at least some OwnRank.
 func (m *machine) hasWorkInLine(user userKey, least int) (has bool) {
 	at, found := m.findBacklog(user)
 	if !found {
 		return false
 	}
 	m.backlogs[at].classes.Ascend(func(c *backlogClass) bool {
-		has = !c.shape.Held && c.shape.Rank() >= least
+		has = !c.shape.Held && c.shape.OwnRank() >= least
 		return c.shape.Held
 	})
 	return has

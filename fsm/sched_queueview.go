@@ -62,7 +62,7 @@ func (p *placeCount) addOwn(b *backlog) {
 		case CompareOwn(&c.shape, c.head, &p.t.shape.Shape, p.t.id) >= 0:
 			return false
 		case c.shape.Held:
-		case c.shape.Rank() > p.t.shape.Rank():
+		case c.shape.OwnRank() > p.t.shape.OwnRank():
 			p.Ahead += c.fresh.n + c.back.Len()
 		default:
 			p.addEarlier(c)

@@ -2,26 +2,28 @@ package fsm
 
 import "cmp"
 
-// Rank orders one user's tasks: by priority, and then ordinary ones, sweeps and preemptible ones. Higher goes first.
-func (s *Shape) Rank() int { return s.rankAt(s.Priority) }
+// Rank orders tasks by priority, and then ordinary before preemptible. Higher goes first.
+func (s *Shape) Rank() int { return rank(s.Priority, s.Preemptible) }
 
-// rankAt is Rank with another priority.
-func (s *Shape) rankAt(priority uint8) int {
+// OwnRank orders one user's tasks. It is like Rank, with sweeps between the ordinary and the preemptible ones.
+func (s *Shape) OwnRank() int { return s.ownRankAt(s.Priority) }
+
+// ownRankAt is OwnRank with another priority.
+func (s *Shape) ownRankAt(priority uint8) int {
 	if s.Sweep && !s.Preemptible {
-		return rank(priority, false) - 1
+		return 2*rank(priority, false) - 1
 	}
-	return rank(priority, s.Preemptible)
+	return 2 * rank(priority, s.Preemptible)
 }
 
 // CompareOwn is negative if the first of two tasks of one user starts before the second.
 func CompareOwn(a *Shape, aID TaskID, b *Shape, bID TaskID) int {
-	return cmp.Or(cmp.Compare(b.Rank(), a.Rank()), cmp.Compare(aID, bID))
+	return cmp.Or(cmp.Compare(b.OwnRank(), a.OwnRank()), cmp.Compare(aID, bID))
 }
 
-// rank leaves a place for sweeps between the two kinds.
 func rank(priority uint8, preemptible bool) int {
 	if preemptible {
-		return 3 * int(priority)
+		return 2 * int(priority)
 	}
-	return 3*int(priority) + 2
+	return 2*int(priority) + 1
 }

@@ -92,7 +92,7 @@ func (c *pending) turn() turn { return turn{c.user, c.tasks[0].ID, c.shape, c.ho
 // claim have had their turn, so a change of shares cannot take it back. Borrowers go last.
 func (a turn) Compare(b turn) int {
 	x, y := a.user.tenant, b.user.tenant
-	byRank := cmp.Compare(b.shape.Rank(), a.shape.Rank())
+	byRank := cmp.Compare(b.shape.OwnRank(), a.shape.OwnRank())
 	if a.user != b.user {
 		byRank = cmp.Compare(y.Quota.PublicRank(b.shape), x.Quota.PublicRank(a.shape))
 	}

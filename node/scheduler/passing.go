@@ -16,11 +16,11 @@ func (p *planner) noteOutranked(u *user) {
 	highest := -1
 	for _, class := range u.line {
 		if class.shape.Preemptible {
-			highest = max(highest, class.shape.Rank())
+			highest = max(highest, class.shape.OwnRank())
 		}
 	}
 	for _, class := range u.line {
-		if !class.shape.Preemptible && class.shape.Rank() < highest {
+		if !class.shape.Preemptible && class.shape.OwnRank() < highest {
 			u.outranked = append(u.outranked, class)
 		}
 	}
