@@ -42,10 +42,11 @@ func TestGVisorWorkspaceStopsAfterItsCommand(t *testing.T) {
 			StructuredContent struct{ Workspace, Process string }
 		}
 	}
-	m.ok(json.Unmarshal(call("run_command", `{"template":"box","wait_seconds":0,"command":["sh","-c","echo result; exit 3"]}`), &started))
+	m.ok(json.Unmarshal(call("run_command", `{"template":"box","wait_seconds":0,"command":["sh","-c","until [ -e end ]; do sleep 0.2; done; echo result; exit 3"]}`), &started))
 	run := started.Result.StructuredContent
 	w, err := m.cl.Workspace(m.ctx, run.Workspace)
 	m.ok(err)
+	call("workspace_write_files", `{"workspace":"`+run.Workspace+`","files":[{"path":"end","content":"now"}]}`)
 	_, err = m.cl.Wait(m.ctx, w.Task)
 	m.ok(err)
 	m.contains(string(call("workspace_get_process", `{"workspace":"`+run.Workspace+`","process":"`+run.Process+`"}`)), `"exit_code":3`, `"output":"result\n"`)

@@ -202,10 +202,13 @@ func commandsFreeTheQuota(t *testing.T, team sweepTeam) {
 	run := func(script string) mcpJSON {
 		return s.want("run_command", mcpJSON{"template": "project", "command": mcpShell(script), "wait_seconds": 0}, `"state":"running"`)
 	}
-	waiting := run("until [ -e end ]; do sleep 0.2; done")
+	const awaitEnd = "until [ -e end ]; do sleep 0.2; done" // or a command could end before its call returns
+	waiting := run(awaitEnd)
 	var ended []mcpJSON
 	for range 4 { // with the first, one more than the quota has room for
-		ended = append(ended, run("echo result | tee out /tmp/out; exit 3"))
+		r := run(awaitEnd + "; echo result | tee out /tmp/out; exit 3")
+		s.want("workspace_write_files", mcpJSON{"workspace": r["workspace"], "files": mcpFiles("end", "now")}, "ok: ")
+		ended = append(ended, r)
 	}
 	s.sh(waiting["workspace"].(string), "touch end", "ok: ")
 	nodetest.Eventually(t, func() error { return team.checkIdle(t) })
