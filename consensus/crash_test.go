@@ -175,7 +175,7 @@ func TestPowerLossWithWritesInFlight(t *testing.T) {
 // Each safeguard of overlap that a random schedule can miss is missed. The
 // others are in overlap_test.go.
 func TestPowerLossFindsMutants(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Cluster, suite.RaceIfFull)
 	for name, mut := range map[string]mutants{
 		"no clamp":      {noClamp: true},
 		"no apply wait": {noApplyWait: true},

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"os"
 	"testing"
+
+	"holdfast/chaos/suite"
 )
 
 // releasedLog is what one of a release's own tests applied, with the start of the state's hash after each entry.
@@ -20,6 +22,7 @@ type releasedLog struct {
 // is being upgraded would diverge.
 // guards P9, P11
 func TestReleasedLogsReplayToTheSameHash(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	file, err := os.Open("testdata/v10/logs.json.gz")
 	if err != nil {
 		t.Fatal(err)

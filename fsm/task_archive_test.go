@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"holdfast/chaos/suite"
 )
 
 func TestTaskSet(t *testing.T) {
@@ -95,6 +97,7 @@ func TestFloodMovesOnlyItsOwnTasks(t *testing.T) {
 
 // guards P14
 func TestStalledArchiveRefusesWork(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	r := newJobRig(t, Limits{FinishedKept: 100, QueueBound: 10_000})
 	r.ok(CmdArchiveTasks, ArchiveTasks{})
 	for range archiveLag/10_000 + 1 {

@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"holdfast/chaos/suite"
 )
 
 // liveHeap collects twice, because what is in a sync.Pool survives one collection.
@@ -16,6 +18,7 @@ func liveHeap() int64 {
 }
 
 func TestSizeIsNearWhatDecodeKeeps(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	type item struct {
 		Text   string            `json:"text"`
 		Values map[string]string `json:"values"`

@@ -12,6 +12,8 @@ import (
 	"unicode/utf16"
 
 	"github.com/google/go-cmp/cmp"
+
+	"holdfast/chaos/suite"
 )
 
 type job struct {
@@ -173,6 +175,7 @@ func TestUnmarshal(t *testing.T) {
 }
 
 func TestStreamMemoryIsFlat(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	liveHeap := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/chaos/suite"
 	"holdfast/fsm"
 	"holdfast/node/scheduler"
 )
@@ -114,6 +115,7 @@ var (
 )
 
 func TestNothingIdlesWithoutAReservationThatCanBeMet(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	forRandomWorlds(t, 40, func(w *world) {
 		fitsNow := func(task *run) bool { return w.fitsBeside(task.job, func(*run) bool { return true }) }
 		mayReserve := func(task *run) bool {
@@ -156,6 +158,7 @@ func (w *world) fill(users []string) {
 }
 
 func TestEveryTaskThatFitsSomeNodeStarts(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	forRandomWorlds(t, 25, func(w *world) {
 		users := []string{"a", "b"}
 		w.fill(users)
@@ -165,6 +168,7 @@ func TestEveryTaskThatFitsSomeNodeStarts(t *testing.T) {
 
 // However much others have queued, a newcomer waits only for a few tasks.
 func TestNoUserIsStarved(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	forRandomWorlds(t, 25, func(w *world) {
 		var backlog []job
 		for i := range int64(200) {

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"holdfast/chaos/suite"
 )
 
 // These tests are the benchmarks of scheduling: see docs/reference/benchmarks.md. Without flags they
@@ -135,6 +137,7 @@ const maxExaminedPerNode = 80
 
 // The times are only reported, because they depend on the machine.
 func TestTraceCost(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	machines, pods := unequalCluster(t)
 	queued, few := 20_000, min(100, len(machines))
 	if *nodesFile == "" {
@@ -212,6 +215,7 @@ func meanHours(jobs []job, waits []time.Duration) map[string]float64 {
 }
 
 func TestTraceWaits(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	machines, jobs := gpuJobs(t)
 	baseline := meanHours(jobs, waitsUnderEASY(machines, jobs))
 	limit := 1.25
@@ -248,6 +252,7 @@ func TestTraceWaits(t *testing.T) {
 // The supply has tasks of 1, 2 and 4 GPUs for up to 8 hours, which stop at once and keep no checkpoint.
 // It lasts until the trace's last task has started.
 func TestTraceLending(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	machines, jobs := gpuJobs(t)
 	limit := 1.1
 	if *jobsFile == "" {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/chaos/suite"
 	"holdfast/fsm"
 )
 
@@ -64,6 +65,7 @@ func (l *lending) leastPriority(s size) (priority int, fits bool) {
 // An ordinary task takes free capacity if there is any. Otherwise it needs each of its victims,
 // and no node has any of a lower priority that would do.
 func TestVictimsAreTheFewestOfTheLowestPriority(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	forRandomLendings(t, func(l *lending) {
 		for range 30 {
 			own := 25 * l.random.IntN(3)
@@ -120,6 +122,7 @@ func (l *lending) checkVictims(task *run, wantPriority int) {
 
 // Teams that borrow and reclaim from each other all finish, and never have more than a node does.
 func TestTeamsDoNotPreemptEachOtherForEver(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	forRandomLendings(t, func(l *lending) {
 		teams := []string{"a", "b", "c"}
 		for _, team := range teams {

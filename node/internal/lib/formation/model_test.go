@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"holdfast/chaos/suite"
 )
 
 var (
@@ -169,6 +171,7 @@ func (w world) search() error {
 
 // guards P18
 func TestFormationModel(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	if err := (world{}).search(); err != nil {
 		t.Error(err)
 	}

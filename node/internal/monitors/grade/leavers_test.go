@@ -21,7 +21,7 @@ func (c *cluster) issuer(t *testing.T, name string) *client.Client {
 }
 
 func TestGradeFindsWhatOutlivesItsOwnersRights(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Cluster, suite.RaceIfFull)
 	t.Parallel()
 	c, ctx := startCluster(t, 1), t.Context()
 	run := grade.Feature.Of(c.host).StartRun(t)

@@ -18,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"holdfast/chaos/suite"
 	"holdfast/client"
 	"holdfast/client/blob"
 	s3 "holdfast/client/bucket"
@@ -153,6 +154,7 @@ func (s slowly) Read([]byte) (int, error) {
 }
 
 func TestOutageEndsADownloadLaterIfItHasContent(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	for _, c := range []struct {
 		served int64
 		want   time.Duration

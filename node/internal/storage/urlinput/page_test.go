@@ -13,12 +13,14 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"holdfast/chaos/suite"
 	s3 "holdfast/client/bucket"
 	"holdfast/node/internal/lib/share"
 )
 
 // guards P10
 func TestPagesAreMeasuredBeforeTheyAreDecoded(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	entry := func(key string) string {
 		return fmt.Sprintf("<Contents><Key>%s</Key><LastModified>2024-01-01T00:00:00.000Z</LastModified><ETag>&quot;%032d&quot;</ETag><Size>1</Size>"+
 			"<StorageClass>STANDARD</StorageClass></Contents>", key, 0)

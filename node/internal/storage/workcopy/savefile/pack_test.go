@@ -104,6 +104,7 @@ func (f *freezer) options(t *testing.T, store *chunkStore) PackOptions {
 
 // guards P17
 func TestSaveIsOfTheLastFreeze(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	for _, inMemory := range []bool{false, true} {
 		upper, store, packer, f := t.TempDir(), new(chunkStore), new(Packer), new(freezer)
 		scriptIn(t, upper, "mkdir work; cd work; head -c 40M /dev/urandom >at-rest; echo 0 >edited; echo 0 >removed")

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/chaos/suite"
 	"holdfast/client"
 	"holdfast/client/jobfile"
 	"holdfast/fsm"
@@ -211,6 +212,7 @@ func TestKeysLastAsLongAsTheResultsThatTheyName(t *testing.T) {
 }
 
 func TestScatteredKeysAreAllOffered(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	r := newPipelineRig(t)
 	lines := func(stride int) client.StepSpec {
 		s := step("a", func(s *client.StepSpec) { s.Key = client.Key{"line"} })

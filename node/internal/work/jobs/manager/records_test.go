@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/chaos/suite"
 	"holdfast/client"
 	"holdfast/fsm"
 )
@@ -70,6 +71,7 @@ func TestRecordsAccountForEveryElement(t *testing.T) {
 }
 
 func TestRecordsContinueALargeArray(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	r := newRig(t)
 	r.submit(t, step("a", nil))
 	r.submit(t, step("a", func(s *client.StepSpec) { s.Array = "1-300000%1" }))

@@ -168,6 +168,7 @@ func TestReuseModel(outer *testing.T) {
 // After any edits of its sheet, a job that reuses the one before has the results of a fresh
 // job, and has run only the tasks whose results are new.
 func TestEditedSheetRunsOnlyWhatItTouches(outer *testing.T) {
+	suite.Mark(outer, suite.RaceIfFull)
 	rapid.Check(outer, func(t *rapid.T) {
 		w := &reuseWalk{pipelineRig: newPipelineRig(outer), files: map[fsm.JobID]modelFile{}}
 		w.fail = t
