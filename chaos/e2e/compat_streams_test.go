@@ -44,7 +44,7 @@ asyncio.run(main())`
 // Commands, ports, SSH and files pass between every mix of CLI, server and worker.
 // guards P11
 func TestCompatStreams(t *testing.T) {
-	suite.Mark(t, suite.Upgrade)
+	suite.Mark(t, suite.Upgrade, suite.Full)
 	eachReleaseFrom(t, 10, mixedStreams)
 }
 

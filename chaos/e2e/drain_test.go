@@ -89,7 +89,7 @@ func TestSIGTERMDrains(t *testing.T) {
 
 // SIGHUP drains too, and a second one, as a closing terminal sends, does not cut that short.
 func TestSIGHUPDrains(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	if signal.Ignored(syscall.SIGHUP) {
 		t.Skip("the node would inherit that SIGHUP is ignored")

@@ -43,6 +43,7 @@ func TestBuildStepsSeeWhatTheyWouldInDocker(t *testing.T) {
 }
 
 func TestGVisorTmpIsPartOfTheRoot(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	m := startMachines(t, 1)
 	m.holdfast("workspace", "create", "w", "--image", "box:1", "--runtime", "gvisor")
 	m.holdfast("workspace", "exec", "w", "--", "sh", "-ec", "touch /tmp/a /dev/shm/memory; ln /tmp/a /b; chown 114762 /b")

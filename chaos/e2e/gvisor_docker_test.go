@@ -2,9 +2,14 @@
 
 package e2e
 
-import "testing"
+import (
+	"testing"
+
+	"holdfast/chaos/suite"
+)
 
 func TestGVisorKeepsProcessesWithAnotherMemoryLimit(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 1)
 	m.createMachine("dev")

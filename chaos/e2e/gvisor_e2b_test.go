@@ -14,6 +14,7 @@ import (
 	"sync"
 	"testing"
 
+	"holdfast/chaos/suite"
 	"holdfast/client"
 	"holdfast/client/blob"
 )
@@ -36,6 +37,7 @@ func (m *machines) e2b(path string, body e2bBody) string {
 }
 
 func TestGVisorKeepsMemoryThroughE2B(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 1)
 	m.holdfast("template", "create", "box", "--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB",

@@ -7,10 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/chaos/suite"
 	"holdfast/client"
 )
 
 func TestGVisorGivesFilesToTheirOwners(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 1)
 	onGVisor := []string{"--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB", "--user", "ann"}

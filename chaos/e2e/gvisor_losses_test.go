@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/chaos/cluster"
+	"holdfast/chaos/suite"
 )
 
 const lossText = "the cluster interrupted this sandbox"
@@ -74,6 +75,7 @@ const (
 
 // guards P17
 func TestGVisorAndNativeTellWhatADrainCosts(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	onBothRuntimes(t, (*lossCluster).testDrain)
 }

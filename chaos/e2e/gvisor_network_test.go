@@ -26,6 +26,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"holdfast/chaos/cluster"
+	"holdfast/chaos/suite"
 	"holdfast/client"
 )
 
@@ -195,6 +196,7 @@ func serveRecords(t *testing.T) {
 
 // TestGatewayBehavesLikeANetwork requires the same outcomes directly and on both runtimes.
 func TestGatewayBehavesLikeANetwork(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	if repeatedInIsolation(t) {
 		return
 	}

@@ -17,6 +17,7 @@ import (
 
 // guards P17
 func TestGVisorAndNativeRollouts(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	onBothRuntimes(t, func(c *lossCluster) { c.testRollouts(24, 6, "--lost-after", "3s") })
 }

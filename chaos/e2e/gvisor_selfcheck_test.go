@@ -12,10 +12,12 @@ import (
 	"testing"
 
 	"holdfast/chaos/cluster"
+	"holdfast/chaos/suite"
 	"holdfast/client"
 )
 
 func TestGVisorComesBackWithoutARestart(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	installed := filepath.Dir(cmp.Or(os.Getenv(cluster.RaceBinaryEnv), program))
 	link := filepath.Join(scratch(t), "installed")

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/chaos/cluster"
+	"holdfast/chaos/suite"
 	"holdfast/client"
 )
 
@@ -169,6 +170,7 @@ func TestGVisorSleepsAndWakes(t *testing.T) {
 }
 
 func TestGVisorLeavesStoppedJobsStopped(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 1)
 	m.createMachine("dev")

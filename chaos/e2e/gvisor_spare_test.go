@@ -85,6 +85,7 @@ func (m *machines) createWarm(n *cluster.Node, others int, name string, create f
 
 // guards P7, P17
 func TestGVisorSpareBecomesAnOrdinaryWorkspace(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 1)
 	node := m.cluster.Nodes[0]

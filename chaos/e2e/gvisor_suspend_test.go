@@ -10,11 +10,13 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/chaos/suite"
 	"holdfast/client"
 )
 
 // A task takes the node's memory while a detached job awaits a response. Nobody uses the workspace again.
 func TestGVisorSuspendedWorkGoesOn(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	s := startSleepers(t, 1, 256)
 	calls, respond := make(chan string, 2), make(chan struct{})

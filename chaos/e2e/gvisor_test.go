@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/cluster"
+	"holdfast/chaos/suite"
 	"holdfast/client"
 )
 
@@ -149,6 +150,7 @@ func TestGVisorKeepsMemory(t *testing.T) {
 
 // guards P15
 func TestGVisorMemoryIsInBackups(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 1)
 	m.createMachine("dev")
@@ -226,6 +228,7 @@ func TestGVisorFallsBackToFiles(t *testing.T) {
 //
 // guards P3, P17
 func TestGVisorSurvivesLostNodes(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 3)
 	m.createMachine("dev", "--lost-after", "3s")

@@ -198,6 +198,7 @@ func (m *machines) drainAndReturn(node string, flags ...string) {
 }
 
 func TestCommandRecordOutlivesItsWorkspace(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startCommandMachines(t)
 	for _, runtime := range []string{"native", "gvisor"} {

@@ -63,7 +63,7 @@ func (o *orchestrator) status(i int) (status client.ClusterStatus) {
 //
 // guards P13 P18 P19
 func TestReplacingAfterScalingOut(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	o := newOrchestrator(t, 3)
 	env := []string{peersOf(1), discovery, calm}
@@ -102,7 +102,7 @@ func TestReplacingAfterScalingOut(t *testing.T) {
 //
 // guards P19
 func TestScalingIn(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	o := newOrchestrator(t, 5)
 	env := []string{"HOLDFAST_REPLACE_AFTER=3s", "HOLDFAST_CPU_MILLIS=-1"}
@@ -155,7 +155,7 @@ func TestScalingIn(t *testing.T) {
 //
 // guards P15
 func TestSurvivorBacksUpWithoutAQuorum(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	o := newOrchestrator(t, 3)
 	for i := range 3 {
@@ -204,7 +204,7 @@ func TestSurvivorBacksUpWithoutAQuorum(t *testing.T) {
 //
 // guards P5
 func TestTaskOutlastsARestartBehindADNSCache(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	o := newOrchestrator(t, 3)
 	o.check(os.WriteFile(o.dir+"/secrets/worker", []byte(rand.Text()+rand.Text()), 0o600))

@@ -68,7 +68,7 @@ bounds: {min_bites: 2}
 // A scenario's file in simulation: what can be done bites, what cannot is named,
 // and the run is kept as every chaos run.
 func TestPlayInSimulation(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	var out bytes.Buffer
 	b, err := Build(t.Context(), module)
 	if err != nil {

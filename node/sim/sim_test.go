@@ -120,7 +120,12 @@ func report(r Result) string {
 }
 
 // usualSeeds is how many seeds TestSimulation runs when it is not told.
-const usualSeeds = 4
+func usualSeeds() int {
+	if os.Getenv("FULL") != "" {
+		return 4
+	}
+	return 2 // one without preemption, and one with it
+}
 
 // TestSimulation runs seeds: a few known ones, or those that it is told.
 //
@@ -140,7 +145,7 @@ func TestSimulation(t *testing.T) {
 	case *simSeed != 0:
 		first, seeds = *simSeed, 1
 	case seeds == 0 && *simSeconds == 0: // in the usual tests nothing is left to chance
-		first, seeds = 1, usualSeeds
+		first, seeds = 1, usualSeeds()
 		if raceDetector {
 			seeds = 1 // it makes the simulation ten times slower
 		}
