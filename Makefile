@@ -15,6 +15,8 @@ TESTFLAGS   ?=
 export FULL ?=
 # Packages side by side. Cluster tests mostly wait, so four fit on two cores.
 PARALLEL    ?= 4
+# For the same reason, a package runs one more of them than there are cores.
+WAITING     := -parallel $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 # Left alone, every program with the race detector sleeps for a second before it
 # ends: each test binary, each node and each command that the tests run.
 # It also remaps the shadow memory of each large buffer, which costs more in page
@@ -68,7 +70,7 @@ test: deps build ## Install what the tests need, and run all but the cluster tes
 
 .PHONY: test-cluster
 test-cluster: deps build ## Run the tests that start clusters (also the slowest: FULL=1)
-	@$(call run_suite,cluster,0)
+	@$(call run_suite,cluster,0,$(WAITING))
 
 .PHONY: test-race
 test-race: deps build ## Run the packages that have concurrency with the race detector, shuffled
@@ -77,7 +79,7 @@ test-race: deps build ## Run the packages that have concurrency with the race de
 
 .PHONY: test-upgrade
 test-upgrade: deps build ## Upgrade clusters and data of the oldest and the newest release (all: FULL=1)
-	@$(call run_suite,upgrade,0)
+	@$(call run_suite,upgrade,0,$(WAITING))
 
 .PHONY: check
 check: lint test ## Lint, and make test
