@@ -1,6 +1,7 @@
 package logincmd
 
 import (
+	"cmp"
 	"context"
 	"net/url"
 	"strings"
@@ -21,6 +22,29 @@ func parseInvitation(link string) (addr, token string, _ error) {
 		return "", "", cli.Usagef("--invitation needs the whole link, in quotes, including the part after #")
 	}
 	return addr, token, nil
+}
+
+// connectToLink selects the address of an invitation. An address skips the current profile, but
+// a link has no CA, so the profile is used after all if nothing else gives one.
+func connectToLink(a *cli.App, addr string) error {
+	a.Conn.Addrs = []string{addr}
+	resolved, err := a.Resolve()
+	if err != nil || resolved.Trusts() {
+		return err
+	}
+	named, _, err := a.Lookup("HOLDFAST_PROFILE")
+	if err != nil {
+		return err
+	}
+	profiles, err := a.LoadProfiles()
+	if err != nil {
+		return err
+	}
+	name := cmp.Or(a.ProfileName, named, profiles.Current)
+	if !profiles.Profiles[name].SystemRoots { // those would vouch for any cluster's link
+		a.ProfileName = name
+	}
+	return nil
 }
 
 func invitationLogin(ctx context.Context, a *cli.App, cl *client.Client, o loginOptions) (*client.LoginResult, error) {

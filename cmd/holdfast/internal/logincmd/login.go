@@ -45,7 +45,9 @@ Without a terminal, an MFA code is read from the next line of standard input.`,
 					return err
 				}
 				if o.invitation = token; addr != "" && !a.Conn.Names() {
-					a.Conn.Addrs = []string{addr}
+					if err := connectToLink(a, addr); err != nil {
+						return err
+					}
 				}
 				return login(c.Context(), a, o)
 			}
