@@ -26,7 +26,8 @@ var (
 type expiredError struct{}
 
 func (expiredError) Error() string {
-	return "the token has expired: ask an admin for a new one, or to extend an API key with 'holdfast token renew'"
+	return "the token has expired: ask an admin for a new one, or to extend an API key with 'holdfast token renew'. " +
+		"If it is a personal token, sign in and run 'holdfast token create --personal' instead"
 }
 
 // Expired tells an expired token from an unknown one without naming this
