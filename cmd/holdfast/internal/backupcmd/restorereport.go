@@ -31,6 +31,7 @@ func replaceState(ctx context.Context, a *cli.App, cl *client.Client, flags rest
 	} else if slices.ContainsFunc(report.Added, givesAccess) {
 		a.Warn("Access that had been ended works again. Unless you meant that, end it again, and next time pass --keep-revoked.")
 	}
+	a.NoteStranded(ctx, cl) // their work is back as the backup has it, even if it was stopped or transferred since
 	return report, nil
 }
 
