@@ -22,7 +22,7 @@ type Partition struct {
 
 	Tmp        string `json:"tmp,omitempty" example:"20GiB" doc:"Disk for the /tmp of a job without --tmp; default none, which keeps it in memory"`
 	TimeZone   string `json:"time_zone,omitempty" example:"Europe/Berlin" doc:"TZ of a job whose submitter exports none; default UTC"`
-	SlurmRules bool   `json:"slurm_rules,omitempty" doc:"A job whose dependency cannot be met keeps waiting, and a requeue runs no other job again"`
+	SlurmRules bool   `json:"slurm_rules,omitempty" doc:"A job whose dependency cannot be met keeps waiting, a requeue runs no other job again, and srun copies a step's output line by line"`
 
 	Containers bool  `json:"containers,omitempty" doc:"Its jobs may run Apptainer, and have fewer isolation layers"`
 	JobSocket  *bool `json:"job_socket,omitempty" doc:"Its jobs may list, submit and cancel Slurm jobs; default true if home is rw"`
