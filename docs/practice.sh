@@ -29,8 +29,14 @@ add() { holdfast token create --role node | holdfast join --data ~/hf/$1 --join-
 # tolerates N waits until the cluster tolerates the failure of N voters.
 tolerates() { until holdfast cluster status | grep "failure of $1 voter"; do sleep 0.2; done; }
 
-# node_id NODE prints a node's ID.
-node_id() { sed -n 's/.*"node_id":"\([^"]*\)".*/\1/p' ~/hf/$1/identity; }
+# node_id NODE prints a node's ID. A worker-only node must have been started.
+node_id() {
+  if [ -e ~/hf/$1/identity ]; then
+    sed -n 's/.*"node_id":"\([^"]*\)".*/\1/p' ~/hf/$1/identity
+  else
+    sed -n 's/^holdfast: node \([^ ]*\) serves at.*/\1/p' ~/hf/$1.log
+  fi
+}
 
 mkdir ~/hf || return
 port=7701
