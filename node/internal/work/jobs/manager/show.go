@@ -143,7 +143,7 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 			setReason(&step, why)
 		case p.State == fsm.Queued && len(p.Waits) > 0:
 			needs := strings.Join(names(p.Waits), ", ")
-			setReason(&step, &client.WaitReason{Code: client.WaitNeeds, Subject: needs, Text: "it needs " + needs})
+			setReason(&step, &client.WaitReason{Code: client.WaitNeeds, Subject: needs, Text: "it needs " + needs + m.lostNodeNote(p.Waits[0])})
 		case spec.Shape.Held && p.Active == 0 && !p.State.Terminal():
 			setReason(&step, &client.WaitReason{Code: client.WaitHeld, Text: "its job is held: see holdfast job release"})
 		case (p.State == fsm.Queued || stalled) && slices.ContainsFunc(plan.Needs, func(n fsm.Need) bool { return n.Each }):

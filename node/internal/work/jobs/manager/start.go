@@ -2,6 +2,7 @@ package manager
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"holdfast/client"
@@ -105,7 +106,29 @@ func (m *Manager) startReason(j *fsm.Job, step int) *client.WaitReason {
 		at := display.Time(begin).Format(time.RFC3339)
 		return &client.WaitReason{Code: client.WaitBegin, Subject: at, Text: "it does not start before " + at}
 	case p.Start.Behind != 0:
-		return &client.WaitReason{Code: client.WaitNeeds, Subject: p.Start.Behind.String(), Text: fmt.Sprintf("it waits for job %s, which has the same name", p.Start.Behind)}
+		text := fmt.Sprintf("it waits for job %s, which has the same name", p.Start.Behind)
+		text += m.lostNodeNote(fsm.Need{Job: p.Start.Behind, Stopped: true})
+		return &client.WaitReason{Code: client.WaitNeeds, Subject: p.Start.Behind.String(), Text: text}
 	}
 	return nil
+}
+
+// lostNodeNote continues a reason to wait if a needed job is still stopping on a lost node.
+func (m *Manager) lostNodeNote(need fsm.Need) string {
+	state := m.Host.State
+	other, _ := fsm.Jobs.Get(state, need.Job.Key())
+	hasCancelled := slices.ContainsFunc(other.Steps, func(p fsm.StepProgress) bool { return p.Cancelled > 0 })
+	if !need.Stopped || !hasCancelled {
+		return ""
+	}
+	for _, a := range state.StoppingAttempts() {
+		if a.Job != need.Job {
+			continue
+		}
+		if node, _ := state.Node(a.Node); node.Lost {
+			return fmt.Sprintf("; job %s may still run on the lost node %s, until its tolerance has passed. "+
+				"If that node is switched off, an operator can run 'holdfast nodes declare-dead'", a.Job, display.NodeName(state, a.Node))
+		}
+	}
+	return ""
 }
