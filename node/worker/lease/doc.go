@@ -58,6 +58,9 @@
 // which no task has until every node knows the field. Stopping such a workspace
 // does not shorten the wait, because it can start again (fsm.State.MayRunAgain).
 //
+// Nor does cancelling a job that another may follow (completingTasks). Its extension
+// does not delay the removal of its node, though.
+//
 // # Suspension
 //
 // To stop an attempt is to freeze or to kill it. Either way it takes no step after

@@ -28,15 +28,26 @@ type extensions struct {
 	expired     bool          // the state holds other attempts too
 }
 
-// extensionsOf requires the lock.
-func (k *Keeper) extensionsOf(id fsm.NodeID, e *entry) (x extensions) {
+// keptExtensions also has those of completing tasks, unless the node's removal can go ahead. It requires the lock.
+func (k *Keeper) keptExtensions(id fsm.NodeID, e *entry) extensions {
+	x := k.extensionsOf(id, e, nil)
+	leaves := e.retired && x.last <= k.cfg.Duration
+	if leaves || !x.expired {
+		return x
+	}
+	return k.extensionsOf(id, e, completingTasks(k.cfg.State, id))
+}
+
+// extensionsOf extends the tasks that may run again, and those in completing. It requires the lock.
+func (k *Keeper) extensionsOf(id fsm.NodeID, e *entry, completing map[fsm.TaskID]bool) (x extensions) {
 	if k.Time() == 0 {
 		return x
 	}
 	state, overdue := k.cfg.State, k.cfg.Now().Sub(e.heard)-k.cfg.Duration
 	for _, a := range slices.Concat(state.Running(id), state.Superseded(id)) {
 		var left time.Duration
-		if t, ok := state.Task(a.Task); ok && state.MayRunAgain(a.Task) && !e.ended[attempt{a.Task, a.Attempt}] {
+		mayOverlap := state.MayRunAgain(a.Task) || completing[a.Task]
+		if t, ok := state.Task(a.Task); ok && mayOverlap && !e.ended[attempt{a.Task, a.Attempt}] {
 			if d := state.ToleranceOf(t).Extension(k.cfg.Duration, t.StartedAt, e.leaseTime); d > 0 {
 				left = d + d/driftParts - overdue
 			}

@@ -262,7 +262,7 @@ func (k *Keeper) due() (lost []loss, next time.Duration) {
 			next = min(next, left)
 			continue
 		}
-		x := k.extensionsOf(id, e)
+		x := k.keptExtensions(id, e)
 		if e.lost && !e.expiring && !x.expired {
 			next = min(next, x.first, k.cfg.Duration) // a task may be cancelled meanwhile
 			continue

@@ -69,7 +69,7 @@ func (k *Keeper) retire(node fsm.NodeID) (gone <-chan struct{}, err error) {
 	if e == nil || e.idle {
 		return nil, nil
 	}
-	if x := k.extensionsOf(node, e); e.lost && x.last > k.cfg.Duration {
+	if x := k.extensionsOf(node, e, nil); e.lost && x.last > k.cfg.Duration {
 		e.retired = false
 		return nil, x.err()
 	}
