@@ -2,33 +2,34 @@ package slurmcmd
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"os"
-	"syscall"
 
 	"golang.org/x/term"
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/slurm"
-	"holdfast/sandbox/supervisor"
 )
 
-// judgeListOfChildren fails a job whose squeue or sacct was rejected while jobs that it has submitted
-// are unfinished. A loop that waits for them would take the missing list for their end.
-func (in *invocation) judgeListOfChildren(ctx context.Context, err error) {
-	isList := in.name() == "squeue" || in.name() == "sacct"
-	rejected := err != nil && !errors.Is(err, errUnknownJob) && !errors.Is(err, syscall.EPIPE)
-	if in.self == nil || !isList || !rejected || in.printsForPeople() {
-		return
+// parentFile exists once this run of a job has submitted another.
+const parentFile = slurm.Dir + "/parent"
+
+func (in *invocation) recordSubmission() {
+	if in.self != nil && in.submitted {
+		_ = os.WriteFile(parentFile, nil, 0o600) // an empty file fits in a full directory
 	}
-	refs, _ := in.refs(in.words) // an invalid list names no job
-	if _, onlyItself := slurm.OwnRows(in.self, refs); onlyItself {
-		return
+}
+
+// mayAwaitChild reports whether a program could be reading this command's output to wait for a child of the job.
+func (in *invocation) mayAwaitChild(ctx context.Context) bool {
+	if in.printsForPeople() {
+		return false
 	}
-	if child := in.unfinishedChild(ctx); child != "" {
-		supervisor.FailJob(fmt.Sprintf("%s: error: %v (its job %d had not finished)", in.name(), err, slurm.Number(child)))
+	unfinished, err := in.hasUnfinishedChild(ctx)
+	if err != nil { // its owner's access may have ended, so any child counts
+		_, err := os.Stat(parentFile)
+		return err == nil
 	}
+	return unfinished
 }
 
 // printsForPeople reports whether the output goes to the job's log or to a terminal.
@@ -39,16 +40,18 @@ func (in *invocation) printsForPeople() bool {
 	return isLog || term.IsTerminal(int(os.Stdout.Fd()))
 }
 
-// unfinishedChild returns the ID of one, or "" if this job has none or may not ask.
-func (in *invocation) unfinishedChild(ctx context.Context) string {
+func (in *invocation) hasUnfinishedChild(ctx context.Context) (bool, error) {
 	if err := in.connectInJob(); err != nil {
-		return ""
+		return false, err
 	}
 	defer in.api.Close()
 	for record, err := range in.api.JobRecords(ctx, client.JobRecordFilter{Label: slurm.Label, Mine: true, Unfinished: true}) {
-		if err == nil && record.Spec.Labels[client.ParentLabel] == in.self.Variables["HOLDFAST_TASK_ID"] {
-			return record.ID
+		if err != nil {
+			return false, err
+		}
+		if record.Spec.Labels[client.ParentLabel] == in.self.Variables["HOLDFAST_TASK_ID"] {
+			return true, nil
 		}
 	}
-	return ""
+	return false, nil
 }

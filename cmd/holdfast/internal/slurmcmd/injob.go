@@ -59,6 +59,14 @@ func (in *invocation) verb() string {
 	return in.name()
 }
 
+// wordsAfterError finds the verb of scontrol behind an option at which the parser has stopped.
+func wordsAfterError(name string, parsed, args []string) []string {
+	if name != "scontrol" {
+		return parsed
+	}
+	return slices.DeleteFunc(slices.Clone(args), func(word string) bool { return strings.HasPrefix(word, "-") })
+}
+
 // isRefusal reports whether a job lacks the right to a request.
 func isRefusal(err error) bool {
 	p, answered := errors.AsType[*client.Problem](err)
@@ -72,9 +80,7 @@ func (in *invocation) judgeInJob(ctx context.Context, err error) error {
 	if in.self == nil || err == nil || endedByCaller {
 		return err
 	}
-	info, statErr := os.Stdout.Stat()
-	piped := statErr == nil && info.Mode().Type() == os.ModeNamedPipe
-	fails := in.failsJob(err, hasSocket(), piped)
+	fails := in.failsJob(err, hasSocket(), func() bool { return in.mayAwaitChild(ctx) })
 	if errors.Is(err, errNoSocket) {
 		err = errNoSocket
 	}
@@ -84,12 +90,15 @@ func (in *invocation) judgeInJob(ctx context.Context, err error) error {
 	return err
 }
 
-// failsJob takes whether the job has its socket, and whether a program reads the command's output.
-func (in *invocation) failsJob(err error, socket, piped bool) bool {
+// failsJob takes whether the job has its socket, and mayAwaitChild.
+func (in *invocation) failsJob(err error, socket bool, mayAwaitChild func() bool) bool {
 	switch in.verb() {
 	case "squeue", "sacct":
-		// Without the socket every list fails, and scripts that only log one rely on going on.
-		return socket && piped && in.hidesJobs(err)
+		// A loop that waits for a child would take the missing list for its end. Scripts that only log a list rely on going on.
+		refs, _ := in.refs(in.words) // an invalid list names no job
+		_, onlyItself := slurm.OwnRows(in.self, refs)
+		hidesJobs := !onlyItself && !errors.Is(err, errUnknownJob)
+		return socket && hidesJobs && mayAwaitChild()
 	case "show", "ping", "sinfo", "sacctmgr", "sshare":
 		return false
 	case "sbatch":
@@ -98,20 +107,6 @@ func (in *invocation) failsJob(err error, socket, piped bool) bool {
 		}
 	}
 	return isRefusal(err) || errors.Is(err, errVerb) || !socket
-}
-
-// hidesJobs reports whether the reader of a failed list would take other jobs for finished.
-func (in *invocation) hidesJobs(err error) bool {
-	_, requestFailed := errors.AsType[*client.CallError](err)
-	refs, _ := in.refs(in.words) // an invalid list names no job
-	env := in.self.Variables
-	beyondOwnArray := slices.ContainsFunc(refs, func(r slurm.Ref) bool {
-		return r.JobID() != env["HOLDFAST_JOB_ID"] && r.TaskID() != env["HOLDFAST_TASK_ID"]
-	})
-	if in.name() == "sacct" {
-		return requestFailed
-	}
-	return requestFailed || beyondOwnArray && !errors.Is(err, errUnknownJob)
 }
 
 // cannotSubmit reports whether a job was rejected for what it asks. A full queue is something that drivers expect, and wait out.

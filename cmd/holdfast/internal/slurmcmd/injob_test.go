@@ -17,10 +17,10 @@ func TestWhichErrorsFailTheJob(t *testing.T) {
 	}
 	unsupported, closed := errors.New("not supported"), &client.CallError{Err: errNoSocket}
 	for _, c := range []struct {
-		command                 command
-		args                    string
-		err                     error
-		piped, submitted, fails bool
+		command                  command
+		args                     string
+		err                      error
+		parent, submitted, fails bool
 	}{
 		{command: sbatch(), args: "-N2", err: unsupported, fails: true},
 		{command: sbatch(), args: "-N2 --test-only", err: unsupported},
@@ -29,27 +29,28 @@ func TestWhichErrorsFailTheJob(t *testing.T) {
 		{command: sbatch(), err: closed, fails: true},
 		{command: sbatch(), args: "--wait", err: errors.New("the child has failed"), submitted: true},
 		{command: squeue(), args: "-j 8", err: closed},
-		{command: squeue(), args: "-j 8", err: closed, piped: true},
-		{command: squeue(), args: "-j 7", err: closed, piped: true},
-		{command: squeue(), args: "--me", err: closed, piped: true},
-		{command: squeue(), args: "--me", err: answer(client.CodeUnauthenticated), piped: true, fails: true},
-		{command: squeue(), args: "-j 8", err: errUnknownJob, piped: true},
-		{command: squeue(), args: "-j 8", err: unsupported, piped: true, fails: true},
-		{command: squeue(), args: "-j 1000000009", err: unsupported, piped: true},
-		{command: sacct(), args: "-j 8", err: answer(client.CodeUnauthenticated), piped: true, fails: true},
+		{command: squeue(), args: "-j 8", err: closed, parent: true},
+		{command: squeue(), args: "-j 7", err: closed, parent: true},
+		{command: squeue(), args: "--me", err: closed, parent: true},
+		{command: squeue(), args: "--me", err: answer(client.CodeUnauthenticated), parent: true, fails: true},
+		{command: squeue(), args: "-j 8", err: errUnknownJob, parent: true},
+		{command: squeue(), args: "-j 8", err: unsupported, parent: true, fails: true},
+		{command: squeue(), args: "-j 1000000009", err: unsupported, parent: true},
+		{command: sacct(), args: "-j 8", err: answer(client.CodeUnauthenticated), parent: true, fails: true},
 		{command: sacct(), args: "-j 8", err: answer(client.CodeUnauthenticated)},
-		{command: sacct(), args: "-j 8", err: unsupported, piped: true},
-		{command: sacct(), args: "-j 8", err: closed, piped: true},
-		{command: sacct(), args: "-n -j 7", err: closed, piped: true},
-		{command: sacct(), args: "-n -j 7,8", err: closed, piped: true},
+		{command: sacct(), args: "-j 8", err: unsupported, parent: true, fails: true},
+		{command: squeue(), args: "-j 8", err: unsupported},
+		{command: sacct(), args: "-j 8", err: closed, parent: true},
+		{command: sacct(), args: "-n -j 7", err: closed, parent: true},
+		{command: sacct(), args: "-n -j 7,8", err: closed, parent: true},
 	} {
 		given, words, err := slurm.NewParser(c.command.options).Parse(strings.Fields(c.args), c.command.mixed)
 		if err != nil {
 			t.Fatal(err)
 		}
 		in := &invocation{command: c.command, given: given, words: words, self: self, submitted: c.submitted}
-		if got := in.failsJob(c.err, !errors.Is(c.err, errNoSocket), c.piped); got != c.fails {
-			t.Errorf("%s %s after %q, piped %t: got %t", in.name(), c.args, c.err, c.piped, got)
+		if got := in.failsJob(c.err, !errors.Is(c.err, errNoSocket), func() bool { return c.parent }); got != c.fails {
+			t.Errorf("%s %s after %q, parent %t: got %t", in.name(), c.args, c.err, c.parent, got)
 		}
 	}
 }

@@ -102,7 +102,7 @@ func (c command) cobra(a *cli.App) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in := &invocation{App: a, command: c}
 			err := in.start(cmd, args)
-			in.judgeListOfChildren(cmd.Context(), err)
+			in.recordSubmission()
 			return in.report(cmd.Context(), in.judgeInJob(cmd.Context(), err))
 		},
 	}
@@ -141,6 +141,7 @@ func (in *invocation) start(cmd *cobra.Command, args []string) (err error) {
 	in.given, in.words, err = slurm.NewParser(options).Parse(args, in.mixed)
 	switch {
 	case err != nil:
+		in.words = wordsAfterError(in.name(), in.words, args)
 		return fmt.Errorf("%w; see %s --help", err, in.name())
 	case in.given.Has("help"):
 		return cmd.Help()
