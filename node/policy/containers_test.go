@@ -28,6 +28,18 @@ func TestContainersNeedARule(t *testing.T) {
 	}
 }
 
+func TestDeviceNamedContainersKeepsItsRules(t *testing.T) {
+	grants := with(t, `permit (principal, action == Action::"attach", resource);`)
+	spec := &fsm.Spec{Shape: fsm.Shape{Devices: "containers=1"}}
+	if refused := grants.Check("user:ada", fsm.RoleOperator, spec); refused != nil {
+		t.Errorf("the device: %v", refused)
+	}
+	spec.Containers = true
+	if refused := grants.Check("user:ada", fsm.RoleOperator, spec); refused == nil {
+		t.Error("the device has brought containers with it")
+	}
+}
+
 // guards P7
 func TestHostDecidesOnContainers(t *testing.T) {
 	ids := []string{"1500"}

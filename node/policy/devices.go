@@ -54,7 +54,9 @@ func (r *rules) refusedDevices(who cedar.Entity, spec *fsm.Spec) (out []client.P
 		}
 	}
 	if spec.Containers {
-		if why := r.refuses(who, actionAttach, uid(typeDevice, containersKind)); why != "" {
+		narrowed := *r // a node's own kind of device may have the same name, and keeps all of its rules
+		narrowed.devices = r.containers
+		if why := narrowed.refuses(who, actionAttach, uid(typeDevice, containersKind)); why != "" {
 			out = append(out, client.ProblemField{Location: "containers", Message: why})
 		}
 	}

@@ -250,9 +250,6 @@ func (r *rules) ask(who cedar.Entity, action string, what cedar.EntityUID) (ceda
 		set = r.uploads
 	case actionAttach:
 		set = r.devices
-		if what == uid(typeDevice, containersKind) {
-			set = r.containers
-		}
 	}
 	return cedar.Authorize(set, world{who}, cedar.Request{Principal: who.UID, Action: uid(typeAction, action), Resource: what})
 }
