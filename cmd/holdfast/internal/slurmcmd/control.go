@@ -312,6 +312,9 @@ func (in *invocation) requeueRunning(ctx context.Context, rows []slurm.Row) erro
 			which.Tasks = append(which.Tasks, row.Task.ID)
 		}
 		_, err := in.api.RequeueJobTasks(ctx, job.ID, which)
+		if lacksRoute(err) {
+			return fmt.Errorf("job %d: requeueing somebody else's running job needs holdfast 0.12.0 or later, and the server is older", rows[0].Number())
+		}
 		if !job.Mine || !client.HasCode(err, client.CodeForbidden) {
 			return err
 		}

@@ -190,7 +190,7 @@ func (in *invocation) report(ctx context.Context, err error) error {
 		return err
 	}
 	message := err.Error()
-	if p, ok := errors.AsType[*client.Problem](err); ok && p.Code() == client.CodeNotFound && strings.HasPrefix(p.Detail, "no such path") {
+	if lacksRoute(err) {
 		message = "Slurm's commands need holdfast 0.11.0 or later, and the server is older"
 	}
 	fmt.Fprintf(in.Err, "%s: error: %s\n", in.name(), cli.Clean(message))
@@ -198,6 +198,12 @@ func (in *invocation) report(ctx context.Context, err error) error {
 		fmt.Fprintln(in.Err, hint)
 	}
 	return cli.Silently(cli.ExitFailure)
+}
+
+// lacksRoute reports whether the server is older than a request. Released servers tell that only by their text.
+func lacksRoute(err error) bool {
+	p, ok := errors.AsType[*client.Problem](err)
+	return ok && p.Code() == client.CodeNotFound && strings.HasPrefix(p.Detail, "no such path")
 }
 
 func (in *invocation) warn(format string, args ...any) {
