@@ -22,12 +22,17 @@ const (
 // srunStub waits for a step's turn, in less memory than a Go process needs. The supervisor reads its
 // arguments and variables in /proc. With -p, the shell ignores the user's functions and BASH_ENV.
 const srunStub = `#!/bin/bash -p
-case $1 in -V | --version | -h | --help) exec -a srun ` + Program + ` "$1" ;; esac
+` + liftAddressLimit + `case $1 in -V | --version | -h | --help) exec -a srun ` + Program + ` "$1" ;; esac
 unset TMOUT
 turn=` + turnPrefix + `$$
 [[ -p $turn ]] || /usr/bin/mkfifo -m 600 $turn
 [[ -p $turn ]] && exec {fd}<>$turn && echo "step $$" >` + controlPipe + ` && read -ru $fd || fd=none
+[[ -z $lifted ]] || exec /usr/bin/env -i ` + addressLimitVariable + `=$lifted ` + Program + ` step $fd "$@"
 exec -c ` + Program + ` step $fd "$@"
+`
+
+// controlStub is scontrol and scancel, with which a job acts on itself.
+const controlStub = "#!/bin/bash -p\n" + liftAddressLimit + `exec -a "$0" ` + Program + ` "$@"
 `
 
 // shellFunctions are what scancel and scontrol call, so that they need not know which supervisor a job has.
@@ -39,6 +44,7 @@ requeue() { ` + Program + ` requeue; }
 func fillDir(p *Payload) (*os.File, error) {
 	settings, _ := json.Marshal(p.Settings) // it has only plain values
 	files := map[string]string{settingsFile: string(settings), Dir + "/common": shellFunctions, Dir + "/bin/srun": srunStub}
+	files[Dir+"/bin/scontrol"], files[Dir+"/bin/scancel"] = controlStub, controlStub
 	if p.Interactive {
 		files[argumentsFile], files[environFile] = strings.Join(p.Arguments, "\x00"), strings.Join(p.Environ, "\x00")
 	} else {
@@ -49,7 +55,9 @@ func fillDir(p *Payload) (*os.File, error) {
 		err = errors.Join(err, os.WriteFile(name, []byte(text), 0o700))
 	}
 	for _, name := range linkedCommands {
-		err = errors.Join(err, os.Symlink(Program, Dir+"/bin/"+name))
+		if link := Dir + "/bin/" + name; files[link] == "" {
+			err = errors.Join(err, os.Symlink(Program, link))
+		}
 	}
 	if err != nil {
 		return nil, err

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// linkedCommands are links to Program in a job's PATH.
+// linkedCommands lead to Program from a job's PATH, as links or through controlStub.
 var linkedCommands = []string{"sbatch", "salloc", "scancel", "scontrol", "squeue", "sacct", "sinfo", "sacctmgr", "sshare"}
 
 func init() {
@@ -45,6 +45,8 @@ func runProgram(name string, args []string) error {
 		exit("srun", runStep(args[0], args[1:]))
 	case name == "signal" && len(args) == 2:
 		return signalFromOutside(args[0], args[1])
+	case name == "probe": // see liftAddressLimit
+		return nil
 	case name == "requeue":
 		return requeue()
 	}

@@ -31,6 +31,7 @@ type execution struct {
 func startTask(command []string, env environ, files [3]*os.File, ownGroup bool) (int, error) {
 	const pidVariable = "SLURM_TASK_PID"
 	delete(env, pidVariable)
+	command = withAddressLimit(command, env["PATH"])
 	program := findProgram(command[0], env["PATH"])
 	if !strings.Contains(program, "/") {
 		program = "" // it was not found

@@ -31,6 +31,7 @@ func (s *Settings) adopt() {
 // becomeTask replaces this process. If it cannot, it returns the exit code of a shell.
 func becomeTask(command []string, env environ) error {
 	env["SLURM_TASK_PID"] = strconv.Itoa(os.Getpid())
+	command = withAddressLimit(command, env["PATH"])
 	program := findProgram(command[0], env["PATH"])
 	err := error(syscall.ENOENT)
 	if strings.Contains(program, "/") {
