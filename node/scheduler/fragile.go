@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -95,7 +96,7 @@ func (p *planner) deferTasks(class *pending, on *worker) (count int) {
 	}
 	for _, task := range class.tasks {
 		until := p.waitEnds(task.ID, d.since, fragileWait)
-		if until <= p.now {
+		if until <= p.now || p.risksExpiries(class, task.ID, on) {
 			break
 		}
 		if !class.deferred {
@@ -113,6 +114,40 @@ func (p *planner) deferTasks(class *pending, on *worker) (count int) {
 	return count
 }
 
+// risksExpiries reports whether a task has a queue timeout, and so has another that waits for the
+// same memory. Run times are unknown, so any delay of the first could make the other expire.
+func (p *planner) risksExpiries(class *pending, task fsm.TaskID, on *worker) bool {
+	if !p.hasQueueTimeout(task) {
+		return false
+	}
+	if len(p.withQueueTimeoutBehind(task, 1)) > 0 {
+		return true
+	}
+	competes := func(other *pending) bool {
+		if other == class || !on.endangers(other.shape, on.unreservedByTasks()) {
+			return false
+		}
+		return on.CouldRun(other.shape) && p.hasQueueTimeout(other.tasks[0].ID)
+	}
+	for _, u := range p.users {
+		if slices.ContainsFunc(u.line, competes) {
+			return true
+		}
+	}
+	return false
+}
+
+func (p *planner) hasQueueTimeout(task fsm.TaskID) bool {
+	_, has := p.past.state.HalfQueueTimeoutAt(task)
+	return has
+}
+
+// withQueueTimeoutBehind returns up to limit of the later tasks of a task's class, also beyond the view.
+func (p *planner) withQueueTimeoutBehind(task fsm.TaskID, limit int) []fsm.QueuedTask {
+	tasks, _ := p.past.state.UrgentBehind(task, math.MaxInt64, limit)
+	return tasks
+}
+
 // listUrgent adds to a deferred class the tasks beyond the view that can wait no longer.
 func (p *planner) listUrgent(class *pending) {
 	d := p.past.deferrals[class.shape]
@@ -120,7 +155,13 @@ func (p *planner) listUrgent(class *pending) {
 		p.validFor = min(p.validFor, time.Duration(d.searchAt-p.now))
 		return
 	}
-	urgent, next := p.past.state.UrgentBehind(class.tasks[len(class.tasks)-1].ID, p.now, p.bounds.Tasks)
+	last := class.tasks[len(class.tasks)-1].ID
+	urgent, next := p.past.state.UrgentBehind(last, p.now, p.bounds.Tasks)
+	if len(urgent) == 0 && next != math.MaxInt64 {
+		if rivals := p.withQueueTimeoutBehind(last, p.bounds.Tasks); len(rivals) > 1 {
+			urgent = rivals
+		}
+	}
 	if len(urgent) == 0 {
 		d.searchAt = p.now + int64(class.unlisted)*int64(searchPause)
 		p.past.deferrals[class.shape] = d

@@ -114,6 +114,9 @@ func (p *planner) defendWorker(against *pending, at int) (reserved bool) {
 		if !p.overtakes(against, w) || !w.user.tenant.allows(w.shape) {
 			continue
 		}
+		if w.deferred && p.risksExpiries(against, against.tasks[0].ID, on) {
+			continue
+		}
 		if p.worthWaitingFor(w, at) {
 			closest := p.closest(w)
 			if closest < 0 { // all are reserved, and it queues behind another task
