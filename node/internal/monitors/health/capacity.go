@@ -8,6 +8,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/selfcheck"
+	"holdfast/node/internal/work/waiting"
 )
 
 const (
@@ -15,6 +16,10 @@ const (
 	maxQueueClasses = 64
 	// evictionMemory is how long an eviction stays a problem.
 	evictionMemory = 10 * time.Minute
+	// blockedAfter is how long a workspace may wait for tasks to end before that is a problem.
+	blockedAfter = 15 * time.Second
+	// maxBlockedChecks bounds the waiting workspaces that are compared with every node.
+	maxBlockedChecks = 256
 )
 
 // suits ignores a full disk, which is a problem of its own.
@@ -61,4 +66,44 @@ func evicted(f *facts, viewer Viewer) *client.ClusterProblem {
 	const cause = " interrupted in the last ten minutes, because a node ran short of memory or disk space."
 	return a.problem("was"+cause, "were"+cause,
 		"Add nodes, memory or disk space, or stop unused workspaces. 'holdfast events --type workspace.processes_lost' shows which lost their processes.")
+}
+
+// markBlocked marks the workspaces that wait because tasks have reserved the memory of every suitable node.
+func markBlocked(state *fsm.State, all []workspaceFacts, now time.Time) {
+	checks := 0
+	for i := 0; i < len(all) && checks < maxBlockedChecks; i++ {
+		w := &all[i]
+		shape, bytes, since := awaitedMemory(state, w.WorkspaceRecord)
+		if bytes == 0 || since == 0 || now.Sub(time.Unix(0, since)) < blockedAfter || w.Expired(now.UnixNano()) {
+			continue
+		}
+		checks++
+		w.blocked = waiting.BehindTasks(state, shape, bytes) != ""
+	}
+}
+
+// awaitedMemory returns what a workspace needs to start or resume, and since when in Unix ns. Either is 0 if it does not wait.
+func awaitedMemory(state *fsm.State, w fsm.WorkspaceRecord) (shape *fsm.Shape, bytes, since int64) {
+	switch {
+	case w.Phase() == fsm.PhaseStarting:
+		return w.Run.Shape, state.WorkspaceNeeds(w.Task).ImageBytes, w.Run.StartedAt
+	case !w.Ended() && !w.Assigned():
+		since, _ = state.ReadySince(w.Task)
+		return w.Run.Shape, w.Run.Shape.Reservation().MemoryBytes, since
+	case w.Suspended():
+		if spec := w.Spec(); spec != nil {
+			return new(spec.Shape.Bursting()), w.State.Suspension.MemoryBytes, w.State.WaitingSince
+		}
+	}
+	return nil, 0, 0
+}
+
+func workspaceBlocked(f *facts, viewer Viewer) *client.ClusterProblem {
+	a := f.workspacesWhere(viewer, func(w workspaceFacts) bool { return w.blocked })
+	if a.total == 0 {
+		return nil
+	}
+	const predicate = "cannot start, because tasks have reserved the memory of every suitable node."
+	return a.problem(predicate, predicate,
+		"'holdfast queue' shows whose they are. Wait for one to end, or add a node. To make later Slurm jobs leave room, lower memory_per_cpu in the setting slurm.partitions.")
 }

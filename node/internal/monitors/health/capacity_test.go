@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/statetest"
@@ -71,6 +72,29 @@ func TestLastingProblemIsAnnouncedOnce(t *testing.T) {
 		}
 		if !slices.Equal(got, []int{3, 7}) {
 			t.Errorf("%s is announced at the looks %v", code, got)
+		}
+	}
+}
+
+func TestWorkspaceIsBlockedOnlyByReservedMemory(t *testing.T) {
+	for reserved, full := range map[uint64]bool{1 << 30: true, 512 << 20: false} {
+		s := statetest.New(t)
+		s.Must(fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{
+			ID: statetest.NodeID, Addr: "127.0.0.1:1", CPUMillis: 4000, MemoryBytes: 1 << 30, Incarnation: 2, FeatureLevel: fsm.FeatureLevel,
+		}})
+		for _, shape := range []fsm.Shape{{CPUMillis: 1000, MemoryBytes: reserved}, fsm.Shape{CPUMillis: 1000, MemoryBytes: 256 << 20}.Bursting()} {
+			spec, _ := fsm.Marshal(fsm.Spec{Shape: shape})
+			s.Must(fsm.CmdSubmit, fsm.Submit{Tasks: []fsm.Submission{{Shape: shape, Spec: spec}}})
+		}
+		s.Must(fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: 1, Attempt: 1, Node: statetest.NodeID}}})
+		for waited, want := range map[time.Duration]bool{time.Second: false, time.Minute: full} {
+			all := make([]workspaceFacts, 2) // the second is stopped
+			all[0].Task = 2
+			all[0].Run, _ = s.Task(2)
+			markBlocked(s.State, all, s.Time.Add(waited))
+			if all[0].blocked != want || all[1].blocked {
+				t.Errorf("after %v beside %d bytes: queued %v, stopped %v", waited, reserved, all[0].blocked, all[1].blocked)
+			}
 		}
 	}
 }

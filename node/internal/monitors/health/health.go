@@ -113,6 +113,7 @@ func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *fac
 	f.clock = <-clocks
 	f.tenants = tenantFactsOf(s.host.State, f.clock.Time)
 	f.expiringTokens = expiringTokens(s.host.State, f.clock.Time)
+	markBlocked(s.host.State, f.workspaces, f.clock.Time)
 	f.nodes = nodesOf(s.host.State)
 	f.exits = s.exitsOf(f.nodes)
 	f.losses = lossesOf(s.host.State, f.clock.Time)

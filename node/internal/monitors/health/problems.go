@@ -54,6 +54,7 @@ var checks = []check{
 	{"pool_unsuitable", client.SeverityWarning, poolUnsuitable},
 	{"gvisor_lost", client.SeverityWarning, gvisorLost},
 	{"workspace_evicted", client.SeverityWarning, evicted},
+	{"workspace_blocked", client.SeverityWarning, workspaceBlocked},
 	{"workspace_save_failing", client.SeverityWarning, saveFailing},
 	{"workspace_stranded", client.SeverityWarning, stranded},
 	{"workspace_rolled_back", client.SeverityWarning, rolledBack},

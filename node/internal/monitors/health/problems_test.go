@@ -118,6 +118,7 @@ var faults = map[string]struct {
 	"schedule_failing":       {func(f *facts) { f.tenants.failingSchedules = []string{"hidden/nightly"} }, "schedule hidden/nightly"},
 	"gvisor_lost":            {func(f *facts) { f.nodes[3].note.HadGVisor = true }, "forget-gvisor w"},
 	"workspace_evicted":      {func(f *facts) { f.workspaces[0].State.EvictedAt = testNow.Add(-time.Minute).UnixNano() }, "team/dev was interrupted"},
+	"workspace_blocked":      {func(f *facts) { f.workspaces[0].blocked = true }, "team/dev cannot start"},
 	"workspace_save_failing": {func(f *facts) { f.workspaces[0].State.SaveError, f.workspaces[0].Home.Name = "over quota", "w" }, "only on node w."},
 	"workspace_stranded":     {func(f *facts) { f.workspaces[0].State.Dirty, f.workspaces[0].Home.Lost = true, true }, "team/dev may have unsaved"},
 	"workspace_rolled_back":  {func(f *facts) { f.workspaces[0].State.Rollback.Copy = "old" }, "team/dev resumed"},

@@ -19,6 +19,7 @@ type workspaceFacts struct {
 	// unsavedSince is zero if all is saved. Until its node is asked, it is the earliest possible time.
 	unsavedSince time.Time
 	confirmed    bool // by its node
+	blocked      bool // see markBlocked
 }
 
 func workspacesOf(state *fsm.State) (all []workspaceFacts) {
