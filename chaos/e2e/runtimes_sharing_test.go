@@ -123,10 +123,8 @@ func shareNodes(s *sharedNodes, runtime string) {
 		}
 		s.awaitFilled(4)
 	} else {
-		s.awaitFilled(6)
-		for _, name := range names {
-			s.awaitText("memory_per_cpu", "workspace", "get", name)
-		}
+		s.awaitFilled(5) // the server has the last place for workspaces
+		s.sh("on-server", "pidof dd | wc -w", "1\n")
 	}
 
 	s.Log("every job keeps its memory, and every workspace its processes")

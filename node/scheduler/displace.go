@@ -9,6 +9,9 @@ import (
 // The few MiB that a workspace reserves can keep a task off a node. If the workspace would lose no
 // process by stopping, the task displaces it: plans keep the task's capacity and name the workspace
 // until its node has stopped it. Nothing is stored, and that node has the last word.
+//
+// A stopped workspace may be used again at any moment. So it keeps its place if it has no other,
+// unless the task could not run beside it even alone.
 
 // freeing returns a view with some more free memory.
 func freeing(view fsm.WorkerView, bytes int64) *fsm.WorkerView {
@@ -16,19 +19,43 @@ func freeing(view fsm.WorkerView, bytes int64) *fsm.WorkerView {
 	return &view
 }
 
+// fitsBesideWorkspaces reports whether a task would fit if the worker had only its workspaces.
+func (w *worker) fitsBesideWorkspaces(shape *fsm.Shape) bool {
+	return freeing(w.Idle(), -w.occupants.reserved).HasRoom(shape)
+}
+
+// hasOtherPlace reports whether tasks leave a workspace its limit on another worker, or as much as on its own.
+func (p *planner) hasOtherPlace(o *occupant, own *worker) bool {
+	needed := min(o.limit, own.unreservedByTasks()-own.TakenMemoryBytes)
+	for i := range p.workers {
+		w := &p.workers[i]
+		left := w.unreservedByTasks() - w.TakenMemoryBytes - w.occupants.fragile.held
+		if w != own && left >= needed && w.fits(o.shape) && w.Suits(o.shape) {
+			return true
+		}
+	}
+	return false
+}
+
 // toDisplace returns the cheapest workspaces without which a task fits, or none.
-func (w *worker) toDisplace(shape *fsm.Shape) (tasks []fsm.TaskID, highestCost uint8) {
+func (p *planner) toDisplace(w *worker, shape *fsm.Shape) (tasks []fsm.TaskID, highestCost uint8) {
 	if w.occupants.yielding == 0 || w.HasRoom(shape) || !freeing(w.WorkerView, w.occupants.yielding).HasRoom(shape) {
 		return nil, 0
 	}
 	view := w.WorkerView
-	for i := 0; !view.HasRoom(shape); i++ {
-		if o := &w.occupants.all[i]; o.yields {
-			view.FreeMemoryBytes += o.reserved
-			tasks, highestCost = append(tasks, o.task), o.stopCost
+	canWait := w.fitsBesideWorkspaces(shape)
+	for i := range w.occupants.all {
+		o := &w.occupants.all[i].occupant
+		if !o.yields || canWait && !p.hasOtherPlace(o, w) {
+			continue
+		}
+		view.FreeMemoryBytes += o.reserved
+		tasks = append(tasks, o.task)
+		if view.HasRoom(shape) {
+			return tasks, o.stopCost
 		}
 	}
-	return tasks, highestCost
+	return nil, 0
 }
 
 // pickDisplacing is pick for a task that fits on none of some workers.
@@ -41,7 +68,7 @@ func (p *planner) pickDisplacing(class *pending, among []int) choice {
 		if isFull {
 			continue
 		}
-		tasks, stopCost := w.toDisplace(class.shape)
+		tasks, stopCost := p.toDisplace(w, class.shape)
 		if len(tasks) == 0 || p.avoidedBy(class.tasks[0].ID)[w.ID] {
 			continue
 		}

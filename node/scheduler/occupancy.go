@@ -11,6 +11,7 @@ import (
 // occupant is what a stop would mean for a workspace. The flags are those of Resident.
 type occupant struct {
 	task                   fsm.TaskID
+	shape                  *fsm.Shape
 	startedAt, measuredAt  int64
 	reserved, held, limit  int64 // bytes of memory
 	fixed, fragile, yields bool
@@ -20,7 +21,7 @@ type occupant struct {
 // newOccupant describes a workspace of which its node has said nothing yet.
 func newOccupant(task fsm.TaskID, shape *fsm.Shape, startedAt int64) occupant {
 	reserved := shape.Reservation().MemoryBytes
-	return occupant{task: task, startedAt: startedAt, reserved: reserved, held: reserved, limit: shape.Charge().MemoryBytes, fixed: true}
+	return occupant{task: task, shape: shape, startedAt: startedAt, reserved: reserved, held: reserved, limit: shape.Charge().MemoryBytes, fixed: true}
 }
 
 func (r Resident) occupant() occupant {
