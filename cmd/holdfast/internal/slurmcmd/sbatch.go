@@ -81,6 +81,7 @@ func (in *invocation) sbatch(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", errSubmission, err)
 	}
 	in.submitted = true
+	s.Cautions = append(s.Cautions, job.Warnings...)
 	warnings = append(warnings, serverWarnings(job)...)
 	switch {
 	case s.Options.Has("parsable"):
@@ -99,9 +100,8 @@ func (in *invocation) sbatch(ctx context.Context) error {
 	return nil
 }
 
-// serverWarnings says above all if no node can run the job.
-func serverWarnings(job *client.Job) []string {
-	warnings := slices.Clone(job.Warnings)
+// serverWarnings says if no node can run the job.
+func serverWarnings(job *client.Job) (warnings []string) {
 	if why := job.Steps[0].WaitingFor; why.Is(client.WaitNoNode) {
 		warnings = append(warnings, "the job waits: "+why.Text)
 	}

@@ -50,6 +50,7 @@ func (in *invocation) srun(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.Cautions = append(s.Cautions, job.Warnings...)
 	in.warnAll(s, append(warnings, serverWarnings(job)...))
 	result, err := in.runStep(ctx, job.ID, spec)
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)

@@ -9,6 +9,7 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/work/jobs/manager"
 	"holdfast/node/internal/work/jobsocket"
+	"holdfast/node/internal/work/taskspec"
 )
 
 func (s *Routes) registerPreview(server *core.Server) {
@@ -34,7 +35,11 @@ func (s *Routes) planJob(ctx context.Context, c *core.Call, body []byte) (*fsm.J
 		return nil, nil, err
 	}
 	reuse, err := s.manager.PlanReuse(ctx, c.Caller, &spec, plan, "body.")
-	return plan, reuse, err
+	if err != nil {
+		return nil, nil, err
+	}
+	reuse.Warnings = append(reuse.Warnings, taskspec.ExclusiveWarnings(&spec, plan)...)
+	return plan, reuse, nil
 }
 
 func (s *Routes) previewJob(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[client.JobPreview], error) {

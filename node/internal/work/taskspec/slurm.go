@@ -9,6 +9,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/problem"
+	"holdfast/node/internal/work/pools"
 )
 
 func convertSlurm(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
@@ -44,6 +45,9 @@ func admitSlurm(s *Admitter, _ string, spec *fsm.Spec, prefix string) *problem.E
 	if spec.Shape.Sharing == 0 && spec.Shape.IsSlurm() && s.RequireLevel(fsm.SlurmLevel, "").Code == fsm.OK {
 		spec.Shape.Sharing = fsm.Shared
 	}
+	if spec.Shape.Sharing == fsm.Exclusive && couldEvadeQuota(s.Host.State, &spec.Shape) {
+		spec.Shape.Sharing = fsm.Shared
+	}
 	if spec.Slurm == nil || spec.Slurm.Group == 0 {
 		return nil
 	}
@@ -51,6 +55,47 @@ func admitSlurm(s *Admitter, _ string, spec *fsm.Spec, prefix string) *problem.E
 		return problem.InvalidAt(prefix+"slurm.group", "%d is not a supplementary group of your host account: see holdfast whoami", spec.Slurm.Group)
 	}
 	return nil
+}
+
+// couldEvadeQuota reports whether an exclusive job could block CPUs that its quota does not count.
+// Nodes that are closed or lost may be back when it starts.
+func couldEvadeQuota(state *fsm.State, shape *fsm.Shape) bool {
+	n, _ := fsm.FindNamespace(state, fsm.NamespaceName(shape.Namespace))
+	if n.Quota.CPUMillis == 0 {
+		return false
+	}
+	isLarger := func(w fsm.WorkerView) bool {
+		return w.TotalCPUMillis/1000 > int64(shape.CPUMillis)/1000 // a job reserves whole CPUs
+	}
+	for _, node := range state.Nodes() {
+		w, registered := state.Worker(node.ID)
+		w.Disk.Full = false
+		if registered && !node.Removed && isLarger(w) && w.CouldRun(shape) {
+			return true
+		}
+	}
+	pool, _ := pools.For(pools.All(state), shape)
+	return isLarger(pool.Record.Worker()) && pool.Misfit(shape) == ""
+}
+
+// ExclusiveWarnings says if admission has made an exclusive job share its node.
+func ExclusiveWarnings(asked *client.JobSpec, plan *fsm.JobPlan) []string {
+	refused := 0
+	for i := range asked.Steps {
+		if job := asked.Steps[i].Slurm; job != nil && job.Exclusive {
+			refused++
+		}
+	}
+	for i := 0; i < len(plan.Steps) && refused > 0; i++ {
+		if plan.Steps[i].Template().Shape.Sharing == fsm.Exclusive {
+			refused--
+		}
+	}
+	if refused == 0 {
+		return nil
+	}
+	return []string{"--exclusive: the job may share a node that has more CPUs than it reserves, because namespace " + plan.Namespace +
+		" has a CPU quota: choose nodes of one size with -p, -C, -w or --mincpus"}
 }
 
 func showSlurm(spec *fsm.Spec, t *client.TaskSpec) {
