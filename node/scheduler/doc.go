@@ -14,7 +14,8 @@
 // The history adds what one view cannot tell (history.go): it reserves capacity or quota for a
 // task that smaller ones keep overtaking (reserve.go), and prefers workers that
 // have recently fetched a task's image and inputs. A task avoids the workers where
-// it or its array has failed, and lets others pass meanwhile (elsewhere.go).
+// it or its array has failed, and lets others pass meanwhile (elsewhere.go). A sweep that
+// its owner's later tasks keep passing takes turns with them (sweeps.go).
 //
 // An ordinary task is planned as if the attempts that it may preempt were not there (loans.go).
 // If they are in its way, the plan has an fsm.Claim with victims for it (victims.go), on the

@@ -92,7 +92,7 @@ func (c *pending) turn() turn { return turn{c.user, c.tasks[0].ID, c.shape, c.ho
 // claim have had their turn, so a change of shares cannot take it back. Borrowers go last.
 func (a turn) Compare(b turn) int {
 	x, y := a.user.tenant, b.user.tenant
-	byRank := cmp.Compare(b.shape.OwnRank(), a.shape.OwnRank())
+	byRank := cmp.Compare(b.user.ownRank(b.shape), a.user.ownRank(a.shape))
 	if a.user != b.user {
 		byRank = cmp.Compare(y.Quota.PublicRank(b.shape), x.Quota.PublicRank(a.shape))
 	}
@@ -104,7 +104,7 @@ func (a turn) Compare(b turn) int {
 	case a.holds != b.holds:
 		return cmp.Compare(oneIf(b.holds), oneIf(a.holds))
 	case a.user == b.user:
-		return fsm.CompareOwn(a.shape, a.task, b.shape, b.task)
+		return cmp.Compare(a.task, b.task)
 	case x == y:
 		return cmp.Or(cmp.Compare(a.user.shareFor(a.shape), b.user.shareFor(b.shape)), cmp.Compare(a.user.served, b.user.served), cmp.Compare(a.task, b.task))
 	default:

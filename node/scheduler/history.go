@@ -54,6 +54,8 @@ type history struct {
 	served  map[userKey]uint64   // to started, when the user last started a task
 	started uint64
 
+	sweepTurns map[userKey]sweepTurn
+
 	retaken  map[site][]retaken
 	detoured map[fsm.TaskID]bool // the tasks that have had their detour
 
@@ -81,6 +83,7 @@ func (h *history) record(p *planner) {
 		return
 	}
 	h.recordUsers(p)
+	h.recordSweeps(p)
 	h.recordPreemptions(p)
 	if len(p.placed) > 0 {
 		h.usage.add(p.placed)

@@ -288,6 +288,7 @@ func (p *planner) assign(class *pending, chosen choice) {
 		u.served = p.past.started + uint64(len(p.plan))
 		u.tenant.turns += turnCost(u.tenant.Quota)
 	}
+	u.sweeps.noteStart(class, p.now)
 	p.advance(class, 1)
 }
 

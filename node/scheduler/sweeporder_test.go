@@ -2,6 +2,7 @@ package scheduler_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -68,6 +69,55 @@ func TestSweepDoesNotStarveALargerCommand(t *testing.T) {
 		r.pass(time.Minute)
 		if large.node == "" {
 			r.t.Error("the items keep overtaking the command")
+		}
+	})
+}
+
+func TestSweepTakesTurnsWithLaterTasks(t *testing.T) {
+	for name, c := range map[string]struct {
+		command, item time.Duration
+		itemCPUMillis int64
+	}{
+		"alike":         {5 * time.Second, 5 * time.Second, 1000},
+		"long commands": {2 * time.Minute, 5 * time.Second, 1000},
+		"long items":    {15 * time.Second, time.Minute, 1000},
+		"large items":   {5 * time.Second, 5 * time.Second, 2000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulateSweep(t, func(r *rig, command, item, _ job) {
+				command.duration = c.command
+				item.duration, item.cpuMillis = c.item, c.itemCPUMillis
+				r.submit(command)
+				r.pass(time.Second) // so that the two CPUs do not become free together
+				items := r.submit(slices.Repeat([]job{item}, 30)...)
+				stream := r.submit(slices.Repeat([]job{command}, 200)...)
+				alone := 30 * c.item * time.Duration(c.itemCPUMillis) / 2000
+				r.pass(3*alone + 2*c.command)
+				last := items[len(items)-1]
+				if at := slices.Index(r.order, last); at < 0 || slices.Contains(r.order[:at], stream[len(stream)-1]) {
+					r.t.Fatal("later tasks hold the sweep back")
+				}
+				passedAgain := slices.ContainsFunc(stream, func(task *run) bool {
+					return task.started.After(items[10].started) && task.started.Before(last.started)
+				})
+				if c.command < alone && !passedAgain {
+					r.t.Error("the sweep's turn does not end")
+				}
+			})
+		})
+	}
+}
+
+func TestSweepTakesNoTurnAfterLaterTasksHaveEnded(t *testing.T) {
+	simulateSweep(t, func(r *rig, command, item, _ job) {
+		command.duration, item.duration = 10*time.Minute, 5*time.Second
+		r.submit(slices.Repeat([]job{item}, 30)...)
+		r.submit(command, command, command, command)
+		r.pass(2*command.duration + 2*item.duration)
+		next := r.submit(command)[0]
+		r.pass(item.duration)
+		if next.node == "" {
+			r.t.Error("the owner's command waits for the sweep")
 		}
 	})
 }

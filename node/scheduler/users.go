@@ -21,6 +21,7 @@ type user struct {
 	last    horizon // of those
 
 	outranked []*pending // see noteOutranked
+	sweeps    sweeps
 
 	standing
 	paused       bool       // its tasks may not preempt
@@ -69,6 +70,7 @@ func (p *planner) addUsers(view fsm.PlanView) {
 		}
 	}
 	p.past.claims = claims
+	p.addSweeps(all)
 	for _, n := range view.Namespaces {
 		if t := p.tenants[n.Name]; t != nil {
 			t.NamespaceView = n
