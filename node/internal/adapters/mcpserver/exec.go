@@ -47,12 +47,17 @@ type tail struct {
 
 func (t *tail) Write(p []byte) (int, error) {
 	if t.data = append(t.data, p...); len(t.data) > previewBytes {
-		t.data, t.truncated = t.data[len(t.data)-previewBytes:], true
-		for i := 1; i < utf8.UTFMax && !utf8.RuneStart(t.data[0]); i++ {
-			t.data = t.data[1:]
-		}
+		t.data, t.truncated = trimPartialRune(t.data[len(t.data)-previewBytes:]), true
 	}
 	return len(p), nil
+}
+
+// trimPartialRune drops what a cut has left of a character at the start of some output.
+func trimPartialRune(data []byte) []byte {
+	for i := 1; i < utf8.UTFMax && len(data) > 0 && !utf8.RuneStart(data[0]); i++ {
+		data = data[1:]
+	}
+	return data
 }
 
 func (c *call) execWorkspace(ctx context.Context, a execArgs) (execReport, error) {

@@ -217,7 +217,7 @@ func (c *call) readCommandOutput(a outputArgs, command commandRecord) (page, err
 	if a.Stream == "stderr" {
 		return page{Notice: "this command's stderr is part of its stdout"}, nil
 	}
-	output := command.Result.Output
+	output := keptBytes(&command.Result)
 	p, err := c.readPage(a.pageArgs, bytes.NewReader(output[min(a.Offset, int64(len(output))):]))
 	if command.Result.Truncated {
 		p.Notice = "only the end of this command's output was kept"

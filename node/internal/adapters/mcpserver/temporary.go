@@ -227,7 +227,15 @@ func (c *call) keptProcess(ctx context.Context, a processArgs) (processReport, b
 
 // keptOutput returns the end of a command's stdout and stderr together.
 func keptOutput(kept *fsm.CommandResult) tail {
-	return tail{data: bytes.ToValidUTF8(kept.Output, []byte("\uFFFD")), truncated: kept.Truncated}
+	return tail{data: bytes.ToValidUTF8(keptBytes(kept), []byte("\uFFFD")), truncated: kept.Truncated}
+}
+
+// keptBytes is keptOutput without replacing what is not UTF-8.
+func keptBytes(kept *fsm.CommandResult) []byte {
+	if kept.Truncated {
+		return trimPartialRune(kept.Output)
+	}
+	return kept.Output
 }
 
 // reportUnrecorded is reportCommand for a workspace from before fsm.CommandRecordLevel.
