@@ -94,7 +94,7 @@ func parseStep(words []string, env environ, devices map[string]int64) (*step, er
 	if len(command) == 0 {
 		return nil, errors.New("no command was given")
 	}
-	tasks := cmp.Or(given["ntasks"], given["ntasks-per-node"], env["SLURM_NTASKS"], "1")
+	tasks := cmp.Or(given["ntasks"], given["ntasks-per-node"], env["SLURM_NTASKS"], env["SLURM_NPROCS"], env["SLURM_NTASKS_PER_NODE"], "1")
 	nodes, _, _ := strings.Cut(cmp.Or(given["nodes"], "1"), "-")
 	perNode := number(given["ntasks-per-node"])
 	if nodes != "1" || perNode > 0 && number(tasks) > perNode {

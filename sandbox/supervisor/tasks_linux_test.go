@@ -26,6 +26,16 @@ func TestTasksGetTheirCPUsAndGPUs(t *testing.T) {
 	}
 }
 
+func TestTasksAreCountedFromTheVariablesThatRemain(t *testing.T) {
+	env := environ{"SLURM_CPUS_ON_NODE": "4"}
+	for i, name := range []string{"SLURM_NTASKS_PER_NODE", "SLURM_NPROCS", "SLURM_NTASKS"} {
+		env[name] = fmt.Sprint(4 - i)
+		if s, err := parseStep([]string{"a"}, env, nil); err != nil || s.tasks != 4-i {
+			t.Errorf("%v gives %+v, %v", env, s, err)
+		}
+	}
+}
+
 func TestTasksShareDefaultsAndPassOnNone(t *testing.T) {
 	node := environ{
 		"SLURM_CPUS_ON_NODE": "4", "SLURM_PROCID": "0", "SLURM_LOCALID": "0", "SLURM_GTIDS": "0", "SLURM_TASKS_PER_NODE": "1", "https_proxy": "proxy",
