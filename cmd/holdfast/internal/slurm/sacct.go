@@ -255,6 +255,31 @@ func ParseMoment(text string, now time.Time) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("invalid time %.40q: want a form such as 2026-03-01, 2026-03-01T08:00 or now-2days", text)
 }
 
+// InStates returns the rows that waited, ran or ended in one of some states from start to end, whatever their state is now.
+func InStates(rows []Row, states []string, start, end time.Time) []Row {
+	overlaps := func(from, to time.Time) bool {
+		return !from.IsZero() && !from.Truncate(time.Second).After(end) && (to.IsZero() || !to.Before(start))
+	}
+	return slices.DeleteFunc(rows, func(r Row) bool {
+		return !slices.ContainsFunc(states, func(state string) bool {
+			switch state {
+			case Pending:
+				return overlaps(r.Job.SubmittedAt, cmp.Or(r.start(), r.end()))
+			case Running:
+				return overlaps(r.start(), r.end())
+			}
+			return r.State == state && (r.end().IsZero() || overlaps(r.end(), r.end()))
+		})
+	})
+}
+
+// AsksAboutSteps reports whether sacct would show the script's result where Slurm shows that of srun's steps.
+func AsksAboutSteps(options Options, refs []Ref) bool {
+	columns, _ := chooseAccounting(options) // WriteAccounting reports it
+	return slices.ContainsFunc(columns, func(c column[Row]) bool { return c.header == "DerivedExitCode" }) ||
+		slices.ContainsFunc(refs, func(r Ref) bool { return r.Step != "" && r.Step != "batch" })
+}
+
 // Between returns the rows that waited or ran at some time from start to end. Either may be zero.
 func Between(rows []Row, start, end time.Time) []Row {
 	return slices.DeleteFunc(rows, func(r Row) bool {

@@ -122,6 +122,12 @@ func (in *invocation) sacct(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if len(filter.States) > 0 && in.given.Has("starttime") && in.given.Has("endtime") {
+		rows, filter.States = slurm.InStates(rows, filter.States, start, end), nil
+	}
+	if slurm.AsksAboutSteps(in.given, refs) {
+		in.notice("steps are not recorded, so this hides one that has failed: check srun's exit code in the script")
+	}
 	return slurm.WriteAccounting(in.Out, in.given, filter.Apply(slurm.Between(rows, start, end)))
 }
 
