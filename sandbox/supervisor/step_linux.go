@@ -65,7 +65,7 @@ func (s *step) environ(id int, caller, node environ) environ {
 	return env
 }
 
-// run starts the step's tasks. Unless srun stays or has --label, the task replaces this process, so such a step costs nothing.
+// run starts the step's tasks. A single one whose output needs no copy replaces this process.
 func (s *step) run(env environ, callersPath string) error {
 	dir := s.given["chdir"]
 	if _, err := os.Stat(dir + "/"); err != nil {
@@ -81,8 +81,14 @@ func (s *step) run(env environ, callersPath string) error {
 	if err := s.enter(env, callersPath); err != nil {
 		return err
 	}
-	if s.given.has("label") {
-		return runLabelled(s.command, env, files)
+	copies, err := s.protectOutputs(&files)
+	switch {
+	case err != nil:
+		return err
+	case s.given.has("label"):
+		return runLabelled(s.command, env, files, copies)
+	case len(copies) > 0:
+		return runSingle(s.command, env, files, copies)
 	}
 	for fd, file := range files {
 		if err := unix.Dup2(int(file.Fd()), fd); err != nil && int(file.Fd()) != fd {
@@ -122,7 +128,7 @@ func isTerminal(file *os.File) bool {
 }
 
 // runLabelled stays to wait for the command's last line, and passes its own signals on.
-func runLabelled(command []string, env environ, files [3]*os.File) error {
+func runLabelled(command []string, env environ, files [3]*os.File, copies outputCopies) error {
 	lines, output, err := os.Pipe()
 	if err != nil {
 		return err
@@ -140,6 +146,7 @@ func runLabelled(command []string, env environ, files [3]*os.File) error {
 		target = -pid
 	}
 	announceTask(pid)
+	copies.start()
 	go func() {
 		for received := range signals {
 			signalAll([]int{target}, received.(syscall.Signal))
@@ -149,6 +156,7 @@ func runLabelled(command []string, env environ, files [3]*os.File) error {
 	lines.Close()
 	code := awaitChild(pid)
 	_ = tell("relayed", pid)
+	err = cmp.Or(err, copies.finish())
 	if code != 0 {
 		return exitCode(code)
 	}

@@ -78,6 +78,7 @@ type step struct {
 	cpus     int  // of each task
 	ownCPUs  bool // it names them itself
 	overlaps bool // it need not wait for CPUs
+	fillsJob bool // other steps wait for it
 
 	// These are for runTasks.
 	stays bool          // srun stays beside the tasks, and copies their output
@@ -116,6 +117,7 @@ func parseStep(words []string, env environ, devices map[string]int64) (*step, er
 	}
 	nested := env.has("SLURM_STEP_ID") // it would wait for itself
 	s.overlaps = nested || given.has("overlap") || given.has("overcommit")
+	s.fillsJob = !s.overlaps && s.cpus == number(env["SLURM_CPUS_ON_NODE"])
 	return s, s.requireDevices(devices)
 }
 

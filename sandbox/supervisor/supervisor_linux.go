@@ -37,6 +37,7 @@ type supervisor struct {
 	steps   stepQueue
 	relayed map[int]int  // process groups that get SIGTERM through their srun, and its process
 	sruns   map[int]bool // the processes of the steps that wait or run
+	apart   map[int]int  // those that have left their process group to their task, and its process
 	session session
 
 	stopping, requeued, cancelled bool
@@ -47,6 +48,7 @@ type supervisor struct {
 
 func supervise() (err error) {
 	s := &supervisor{env: jobEnviron(), node: bufio.NewReader(os.Stdin), log: os.Stderr, events: make(chan func()), relayed: map[int]int{}, sruns: map[int]bool{}}
+	s.apart = map[int]int{}
 	s.steps.free = number(s.env["SLURM_CPUS_ON_NODE"])
 	terms := make(chan os.Signal, 1)
 	signal.Notify(terms, syscall.SIGTERM)
@@ -165,6 +167,9 @@ func (s *supervisor) serve(verb, argument string) {
 	case "relay":
 		task, srun, _ := strings.Cut(argument, " ")
 		s.relayed[number(task)] = number(srun)
+	case "apart":
+		task, srun, _ := strings.Cut(argument, " ")
+		s.addApart(number(srun), number(task))
 	case "relayed":
 		s.dropRelayed(number(argument))
 	case "refused":
@@ -225,7 +230,12 @@ func (s *supervisor) sendTerm() {
 		s.code, s.done = terminatedCode, true
 		return
 	}
-	signalAll(slices.DeleteFunc(s.groups(), func(group int) bool { return s.relayed[-group] != 0 }), syscall.SIGTERM)
+	indirect := maps.Clone(s.relayed) // a task would get it twice
+	for srun := range s.apart {
+		group, _ := syscall.Getpgid(srun) // -1 if it has ended
+		indirect[group] = srun
+	}
+	signalAll(slices.DeleteFunc(s.groups(), func(group int) bool { return indirect[-group] != 0 }), syscall.SIGTERM)
 }
 
 // groups returns those of the script and its descendants, for signalAll. Programs such as timeout start their own.
@@ -235,7 +245,8 @@ func (s *supervisor) groups() []int {
 	}
 	groups := []int{-s.script}
 	// An srun that stays beside its tasks has no variables.
-	for _, pid := range slices.AppendSeq(processesWith("SLURM_TASK_PID"), maps.Keys(s.sruns)) {
+	pids := slices.AppendSeq(processesWith("SLURM_TASK_PID"), maps.Keys(s.sruns))
+	for _, pid := range slices.AppendSeq(pids, maps.Values(s.apart)) {
 		group, _ := syscall.Getpgid(pid) // -1 if it has ended
 		if group > 1 && group != syscall.Getpgrp() && !slices.Contains(groups, -group) {
 			groups = append(groups, -group)

@@ -30,9 +30,22 @@ func (s *supervisor) dropRelayed(task int) {
 	forgetTask(task)
 }
 
+// addApart is for an srun that has called leaveGroup. It may have ended since.
+func (s *supervisor) addApart(srun, task int) {
+	s.apart[srun] = task
+	if !s.sruns[srun] {
+		s.endTasks(srun)
+	}
+}
+
 // endTasks follows the end of an srun. If that was killed, its tasks may still run.
 func (s *supervisor) endTasks(srun int) {
 	forgetTask(srun)
+	if task := s.apart[srun]; task > 1 {
+		signalAll([]int{task}, syscall.SIGKILL)
+		forgetTask(task)
+	}
+	delete(s.apart, srun)
 	for task, parent := range s.relayed {
 		if parent != srun {
 			continue

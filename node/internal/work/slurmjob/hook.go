@@ -25,6 +25,9 @@ import (
 // supervisorBytes are added to a job's memory limit, so that its script has all that it asked for.
 const supervisorBytes = 3 << 20
 
+// srunBytes are added for each CPU, since each can have a step whose srun copies its output.
+const srunBytes = 2 << 20
+
 // stored is what the tasks of a job have in common, and so leave to it.
 type stored struct {
 	Payload  []byte   `cbor:"1,keyasint"`
@@ -76,7 +79,7 @@ var Hook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) error {
 	}
 	limits := &a.Sandbox.Limits
 	limits.TmpBytes = cmp.Or(limits.TmpBytes, limits.MemoryBytes/2)
-	limits.MemoryBytes += supervisorBytes
+	limits.MemoryBytes += supervisorBytes + srunBytes*int64(limits.CPUMillis/1000)
 	a.Sandbox.Program, a.Sandbox.Command = supervisor.Program, supervisor.Command
 	return connect(a, job.Payload)
 }
