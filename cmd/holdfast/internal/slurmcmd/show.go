@@ -68,9 +68,7 @@ func (in *invocation) squeue(ctx context.Context) error {
 	rows = filter.Apply(slurm.Between(rows, query.Since, time.Time{}))
 	if !slices.ContainsFunc(refs, func(r slurm.Ref) bool { return !r.IsWholeJob() }) {
 		own, _ := in.Env("SLURM_ARRAY_JOB_ID")
-		var missing []string
-		rows, missing = slurm.NameArrays(in.given, filter, rows, own)
-		if len(missing) > 0 {
+		if missing := slurm.UnnamedArrays(in.given, rows, own); len(missing) > 0 {
 			in.notice("this list lacks the ID of the unfinished array %s: print %%F (ArrayJobID) to look for it", strings.Join(missing, ", "))
 		}
 	}
