@@ -10,10 +10,13 @@ import (
 	"holdfast/node/internal/work/jobs/manager"
 )
 
+// maxRequeueBody holds the 10,000 IDs that client.JobRequeue allows.
+const maxRequeueBody = 256 << 10
+
 func (s *Routes) registerRequeue(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "requeue-job-tasks", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/jobs/{id}/requeue-tasks", Tag: "jobs",
-		Summary: "Stop running tasks of a job, and queue them again", Mutation: true, Body: client.JobRequeue{}, Problems: core.AccessProblems,
+		Summary: "Stop running tasks of a job, and queue them again", Mutation: true, Body: client.JobRequeue{}, MaxBody: maxRequeueBody, Problems: core.AccessProblems,
 		Description: "It uses no retry. Submitters requeue in their own jobs, and operators in any.",
 	}, s.requeueTasks)
 }
