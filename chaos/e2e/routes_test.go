@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -106,6 +107,22 @@ func (f *flooder) send(ctx context.Context, r route, c routeCase, number int) (*
 	return f.shared.RoundTrip(req)
 }
 
+// errNoShare says that a flood got nothing but refusals, some of them for the tenant's share.
+var errNoShare = errors.New("the tenant's share was in use")
+
+// floodWithShare repeats a flood while the server still works on the requests that the last one gave up.
+func (f *flooder) floodWithShare(ctx context.Context, r route, c routeCase, meanwhile func()) error {
+	var outcome error
+	timeout := cluster.Until(ctx, "the tenant's share", func(context.Context) error {
+		outcome = f.flood(ctx, r, c, meanwhile)
+		if errors.Is(outcome, errNoShare) {
+			return outcome
+		}
+		return nil
+	})
+	return cmp.Or(timeout, outcome)
+}
+
 // flood sends all requests of a case, and calls meanwhile while they are open.
 func (f *flooder) flood(ctx context.Context, r route, c routeCase, meanwhile func()) error {
 	ctx, cancel := context.WithCancel(ctx)
@@ -147,6 +164,9 @@ func (f *flooder) flood(ctx context.Context, r route, c routeCase, meanwhile fun
 	}
 	if enough == nil {
 		distinct := slices.Sorted(maps.Keys(seen))
+		if strings.HasPrefix(distinct[0], "429 ") {
+			return fmt.Errorf("%w: %s", errNoShare, distinct[0])
+		}
 		return fmt.Errorf("no request got as far as the case means it to: %q", distinct[:min(len(distinct), 2)])
 	}
 	return nil
@@ -236,7 +256,7 @@ permit (principal, action == Action::"upload", resource);`, fixture.bucketHost))
 			ctx, cancel := context.WithTimeout(ctx, time.Minute)
 			var guard sync.WaitGroup
 			guard.Go(func() { capMemory(t, ctx, c.Nodes) })
-			err := f.flood(ctx, r, one, func() {
+			err := f.floodWithShare(ctx, r, one, func() {
 				if err := modest.submitAndCancel(ctx); err != nil {
 					t.Errorf("the other tenant: %v", err)
 				}
