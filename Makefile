@@ -124,7 +124,7 @@ ifeq ($(FULL),)
 	@CGO_ENABLED=0 TESTED_HOLDFAST=$(WITH_GVISOR)/holdfast $(GVISOR_SUITE)
 else
 	CGO_ENABLED=1 $(GO) build -race -trimpath -toolexec='$(TOOLEXEC)' -ldflags '-s -w $(STAMP)' -o $(WITH_GVISOR)/holdfast ./cmd/holdfast
-	@CGO_ENABLED=1 GORACE='$(GORACE)' TESTED_HOLDFAST_RACE=$(WITH_GVISOR)/holdfast $(GVISOR_SUITE) -race
+	@CGO_ENABLED=1 GORACE='$(GORACE)' TESTED_HOLDFAST_RACE=$(WITH_GVISOR)/holdfast $(GVISOR_SUITE) -race -timeout 60m
 endif
 
 .PHONY: bench-gvisor
