@@ -40,9 +40,12 @@ func (s *step) protectOutputs(files *[3]*os.File) (copies outputCopies, err erro
 	if slices.ContainsFunc(files[:], isTerminal) { // a shell's job control needs the task itself
 		return nil, nil
 	}
+	labelled := s.given.has("label")
+	if !labelled && !reopensOutput(s.command) && mayWatchChild(os.Getppid()) {
+		return nil, nil // a task that replaces srun has the process ID that its caller knows
+	}
 	output, _ := files[1].Stat() // nil is the same as no other file
 	errorLog, _ := files[2].Stat()
-	labelled := s.given.has("label")
 	joined := os.SameFile(output, errorLog) && !labelled
 	for fd, info := range []os.FileInfo{1: output, 2: errorLog} {
 		if info == nil || fd == 1 && (joined || labelled) || !s.needsCopy(fd, files[fd], info) {

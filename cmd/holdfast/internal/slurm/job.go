@@ -155,6 +155,7 @@ func (b *builder) build() *client.JobSpec {
 	b.choosePaths()
 	b.chooseDisk()
 	b.chooseGrants()
+	b.checkStepOutput()
 	if b.err != nil {
 		return nil // before the requests for dependencies
 	}

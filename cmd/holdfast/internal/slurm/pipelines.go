@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"holdfast/sandbox/supervisor"
 )
 
 // chooseGrants needs the mounts.
@@ -25,6 +27,14 @@ func (b *builder) chooseGrants() {
 		if m.Source != m.Target {
 			b.settings.Links[m.Target] = m.Source
 		}
+	}
+}
+
+func (b *builder) checkStepOutput() {
+	watches := b.Script != nil && supervisor.NamesChild(b.Script.Text)
+	if watches && b.Cluster.Supervised && !b.partition.SlurmRules && b.firstNamed("srun") != "" {
+		b.cautions = append(b.cautions, "the script uses $! or jobs, so its steps write straight to their files, and can damage each other's output: "+
+			"give each its own file, or choose a partition that has slurm_rules")
 	}
 }
 

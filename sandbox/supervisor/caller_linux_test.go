@@ -1,0 +1,48 @@
+package supervisor
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+func TestCallersThatMayWatchTheirChild(t *testing.T) {
+	const waits = "cd /; echo; read line\n"
+	dir := t.TempDir()
+	for name, text := range map[string]string{"plain": "", "watcher": "ps -p $!", "large": strings.Repeat("#", maxScriptBytes)} {
+		if err := os.WriteFile(dir+"/"+name, []byte(waits+text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range []struct {
+		command []string
+		watches bool
+	}{
+		{[]string{"sh", "plain", "$!"}, false},
+		{[]string{"bash", "--norc", "-eo", "pipefail", dir + "/plain"}, false},
+		{[]string{"sh", "-ec", waits}, false},
+		{[]string{"timeout", "60", "sh", "watcher"}, false},
+		{[]string{"bash", "watcher"}, true},
+		{[]string{"bash", "large"}, true},
+		{[]string{"bash", "-c", waits + "echo ${!}"}, true},
+		{[]string{"bash", "-c", waits + "jobs -p"}, true},
+		{[]string{"cat", "plain", "-"}, true},
+	} {
+		cmd := exec.Command(c.command[0], c.command[1:]...)
+		cmd.Dir = dir
+		input, _ := cmd.StdinPipe()
+		output, _ := cmd.StdoutPipe()
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := output.Read(make([]byte, 1)); err != nil {
+			t.Fatal(err)
+		}
+		if got := mayWatchChild(cmd.Process.Pid); got != c.watches {
+			t.Errorf("%q may watch its child: %t, want %t", c.command, got, c.watches)
+		}
+		input.Close()
+		_ = cmd.Wait() // read fails
+	}
+}
