@@ -14,21 +14,19 @@ import (
 // addressLimitVariable gives srun the soft limit that its stub has lifted, in bytes.
 const addressLimitVariable = "HOLDFAST_ADDRESS_LIMIT"
 
-// liftAddressLimit is the part of a stub that raises the soft limit to the hard one, and sets lifted if they differ.
-// Nothing in a job can raise a hard limit. One that is too low fails the job, unless the command only prints.
-const liftAddressLimit = `lifted=
+// leastAddressKiB is a limit under which Program runs.
+const leastAddressKiB = "2000000"
+
+// liftAddressLimit is the part of a stub that raises the soft limit to the hard one.
+// It sets lifted to the soft limit, if there is one, and cramped if Program still needs a stand-in.
+const liftAddressLimit = `lifted= cramped=
 read -rd '' limits </proc/self/limits
 if [[ $limits =~ address\ space\ +([0-9]+)\ +([0-9a-z]+) ]]; then
-  [[ ${BASH_REMATCH[1]} == "${BASH_REMATCH[2]}" ]] || lifted=${BASH_REMATCH[1]}
+  lifted=${BASH_REMATCH[1]}
   ulimit -Sv hard
-  if ! { (exec -c ` + Program + ` probe); } 2>/dev/null; then
-    message="${0##*/}: error: cannot start under 'ulimit -v $(ulimit -Hv)': write 'ulimit -Sv', which also limits the steps"
-    [[ $0 == */scontrol && " $* " == *" show "* ]] || echo "refused $message" >` + controlPipe + `
-    echo "$message" >&2
-    exit 1
-  fi
+  [[ ${BASH_REMATCH[2]} == unlimited ]] || ((BASH_REMATCH[2] >= ` + leastAddressKiB + ` * 1024)) || cramped=1
 fi
-`
+` + standInFunction
 
 // withAddressLimit gives a task the limit of srun's caller. This process would crash if it took the limit back itself.
 func withAddressLimit(command []string, search string) []string {
@@ -36,6 +34,10 @@ func withAddressLimit(command []string, search string) []string {
 	if bytes == "" {
 		return command
 	}
+	return limitAddresses(command, search, bytes)
+}
+
+func limitAddresses(command []string, search, bytes string) []string {
 	if program := findProgram(command[0], search); isBareScript(program) { // prlimit would choose sh
 		command = slices.Concat([]string{"/bin/bash", program}, command[1:])
 	}

@@ -22,17 +22,28 @@ const (
 // srunStub waits for a step's turn, in less memory than a Go process needs. The supervisor reads its
 // arguments and variables in /proc. With -p, the shell ignores the user's functions and BASH_ENV.
 const srunStub = `#!/bin/bash -p
-` + liftAddressLimit + `case $1 in -V | --version | -h | --help) exec -a srun ` + Program + ` "$1" ;; esac
 unset TMOUT
+` + liftAddressLimit + `case $1 in -V | --version | -h | --help)
+  [[ -n $cramped ]] || exec -a srun ` + Program + ` "$1"
+  stand_in srun "$1"
+  exit
+esac
 turn=` + turnPrefix + `$$
 [[ -p $turn ]] || /usr/bin/mkfifo -m 600 $turn
 [[ -p $turn ]] && exec {fd}<>$turn && echo "step $$" >` + controlPipe + ` && read -ru $fd || fd=none
+if [[ -n $cramped ]]; then
+  unset plan
+  plan=$(stand_in ` + Program + ` plan $$ $fd $lifted "$@") && exec {fd}>&- && eval "$plan"
+  exit
+fi
 [[ -z $lifted ]] || exec /usr/bin/env -i ` + addressLimitVariable + `=$lifted ` + Program + ` step $fd "$@"
 exec -c ` + Program + ` step $fd "$@"
 `
 
-// controlStub is scontrol and scancel, with which a job acts on itself.
-const controlStub = "#!/bin/bash -p\n" + liftAddressLimit + `exec -a "$0" ` + Program + ` "$@"
+// controlStub is scontrol and scancel, with which a job acts on itself. They outlive the signal that may follow.
+const controlStub = "#!/bin/bash -p\nunset TMOUT\n" + liftAddressLimit + `[[ -n $cramped ]] || exec -a "$0" ` + Program + ` "$@"
+[[ " $* " == *" show "* ]] || trap '' TERM
+stand_in "$0" "$@"
 `
 
 // shellFunctions are what scancel and scontrol call, so that they need not know which supervisor a job has.

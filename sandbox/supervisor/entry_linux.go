@@ -45,8 +45,8 @@ func runProgram(name string, args []string) error {
 		exit("srun", runStep(args[0], args[1:]))
 	case name == "signal" && len(args) == 2:
 		return signalFromOutside(args[0], args[1])
-	case name == "probe": // see liftAddressLimit
-		return nil
+	case name == "plan" && len(args) > 2:
+		exit("srun", planStep(number(args[0]), args[1], args[2], args[3:]))
 	case name == "requeue":
 		return requeue()
 	}

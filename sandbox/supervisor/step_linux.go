@@ -21,18 +21,30 @@ func runStep(descriptor string, words []string) error {
 	if number(descriptor) == 0 {
 		return refuse("cannot write to %s: it may be full", Dir)
 	}
-	pipe := os.NewFile(uintptr(number(descriptor)), "turn")
+	s, env, err := readStep(os.NewFile(uintptr(number(descriptor)), "turn"), words)
+	if err != nil {
+		return err
+	}
+	return s.run(env)
+}
+
+// readStep returns a step and the variables of its task. It closes the pipe that has the grant.
+func readStep(pipe *os.File, words []string) (*step, environ, error) {
 	id, caller, err := readGrant(pipe)
 	pipe.Close()
 	settings, settingsErr := readSettings()
 	supervisor, _, pidsErr := readPIDs()
 	node, nodeErr := procList(supervisor, "environ")
 	if err := cmp.Or(err, settingsErr, pidsErr, nodeErr); err != nil {
-		return refusal{err}
+		return nil, nil, refusal{err}
 	}
 	s, err := parseStep(words, caller, settings.Devices)
 	if err != nil {
-		return refusal{err}
+		return nil, nil, refusal{err}
+	}
+	dir := s.given["chdir"]
+	if _, err := os.Stat(dir + "/"); err != nil {
+		return nil, nil, refuse("%s is not a directory", dir)
 	}
 	if s.given.has("time") {
 		fmt.Fprintln(os.Stderr, "srun: warning: only the job's time limit applies")
@@ -43,7 +55,8 @@ func runStep(descriptor string, words []string) error {
 	}
 	s.grace = settings.Grace
 	s.stays = s.tasks > 1 || settings.SlurmRules && !s.given.has("pty") && !isTerminal(os.Stdin)
-	return s.run(s.environ(id, caller, parseEnviron(node)), caller["PATH"])
+	s.callersPath = caller["PATH"]
+	return s, s.environ(id, caller, parseEnviron(node)), nil
 }
 
 // environ returns the variables of the step's task.
@@ -66,19 +79,15 @@ func (s *step) environ(id int, caller, node environ) environ {
 }
 
 // run starts the step's tasks. A single one whose output needs no copy replaces this process.
-func (s *step) run(env environ, callersPath string) error {
-	dir := s.given["chdir"]
-	if _, err := os.Stat(dir + "/"); err != nil {
-		return refuse("%s is not a directory", dir)
-	}
+func (s *step) run(env environ) error {
 	if s.stays {
-		return s.runTasks(env, callersPath)
+		return s.runTasks(env)
 	}
 	files, err := s.streams(env).open(env)
 	if err != nil {
 		return err
 	}
-	if err := s.enter(env, callersPath); err != nil {
+	if err := s.enter(env); err != nil {
 		return err
 	}
 	copies, err := s.protectOutputs(&files)
@@ -100,7 +109,7 @@ func (s *step) run(env environ, callersPath string) error {
 }
 
 // enter changes to the step's directory, and finds its program.
-func (s *step) enter(env environ, callersPath string) error {
+func (s *step) enter(env environ) error {
 	if dir := s.given["chdir"]; dir != "" {
 		if err := os.Chdir(dir); err != nil {
 			return err
@@ -110,7 +119,7 @@ func (s *step) enter(env environ, callersPath string) error {
 	// As in Slurm, a program in the working directory comes before the PATH.
 	s.command[0] = findProgram(s.command[0], ".")
 	if !env.has("PATH") {
-		s.command[0] = findProgram(s.command[0], callersPath)
+		s.command[0] = findProgram(s.command[0], s.callersPath)
 	}
 	return nil
 }

@@ -80,6 +80,8 @@ type step struct {
 	overlaps bool // it need not wait for CPUs
 	fillsJob bool // other steps wait for it
 
+	callersPath string // for a task without PATH
+
 	// These are for runTasks.
 	stays bool          // srun stays beside the tasks, and copies their output
 	gpus  []string      // by rank; see gpusOf

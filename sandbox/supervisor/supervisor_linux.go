@@ -164,6 +164,8 @@ func (s *supervisor) serve(verb, argument string) {
 	switch verb {
 	case "step":
 		s.addStep(number(argument))
+	case "standin":
+		s.startStandIn(number(argument))
 	case "relay":
 		task, srun, _ := strings.Cut(argument, " ")
 		s.relayed[number(task)] = number(srun)

@@ -25,13 +25,13 @@ type taskGroup struct {
 }
 
 // runTasks exits with the highest code of the tasks.
-func (s *step) runTasks(env environ, callersPath string) error {
+func (s *step) runTasks(env environ) error {
 	g := &taskGroup{step: s, env: env, events: make(chan func()), pmi: newPMIServer(s.tasks), groups: map[int]int{}}
 	streams, err := openTaskStreams(s, env)
 	if err != nil {
 		return err
 	}
-	if err := s.enter(env, callersPath); err != nil {
+	if err := s.enter(env); err != nil {
 		return err
 	}
 	signals := relayedSignals()
