@@ -30,6 +30,27 @@ const standInFunction = `stand_in() {
 }
 `
 
+// labelledTask is runLabelled for a shell. It polls, because wait loses the exit code if a signal arrives as the task ends.
+const labelledTask = `{
+  signals='HUP INT QUIT ABRT USR1 USR2 ALRM TERM URG XCPU'
+  exec {lines}> >(trap '' $signals && exec /bin/sed -u 's/^/0: /')
+  labeller=$!
+  [[ -t 0 ]] || set -m
+  for name in $signals; do trap "kill -s $name -- -\$! || kill -s $name \$!" $name; done
+  (%s) <&0 >&$lines {lines}>&- &
+  set +m
+  exec {lines}>&- 2>/dev/null
+  true >` + tasksDir + `$!
+  echo "relay $! $$" >` + controlPipe + `
+  while kill -0 $!; do /bin/sleep 0.1; done
+  trap '' $signals
+  wait $!
+  code=$?
+  echo "relayed $!" >` + controlPipe + `
+  wait $labeller
+  exit $((code ? code : $?))
+}`
+
 // startStandIn answers a stub with the exit code of its stand-in.
 func (s *supervisor) startStandIn(stub int) {
 	script := standInPrefix + strconv.Itoa(stub)
@@ -87,7 +108,7 @@ func planStep(stub int, descriptor, limit string, words []string) error {
 	env["SLURM_TASK_PID"] = strconv.Itoa(stub)
 	task := shellExec(limitAddresses(s.command, env["PATH"], limit), env)
 	if s.given.has("label") {
-		task = "set -o pipefail && (" + task + `) | (trap '' HUP INT TERM USR1 USR2 && exec /bin/sed -u 's/^/0: /')`
+		task = fmt.Sprintf(labelledTask, task)
 	} else {
 		recordTask(stub)
 	}
