@@ -19,7 +19,7 @@ func mayWatchChild(pid int) bool {
 		return false
 	case "sh", "bash", "dash", "ksh", "zsh":
 		script, known := shellScript(pid)
-		return !known || NamesChild(script)
+		return !known || NamesChild(script) || slices.ContainsFunc(shellHelpers(pid, script), NamesChild)
 	}
 	return true
 }
@@ -43,6 +43,32 @@ func shellScript(pid int) (script string, known bool) {
 		}
 	}
 	return "", false
+}
+
+// shellHelpers returns the functions that a shell has inherited, and the files that its script sources.
+// It misses a file whose name the script computes.
+func shellHelpers(pid int, script string) (helpers []string) {
+	variables, _ := procList(pid, "environ") // the shell may have ended
+	env := parseEnviron(variables)
+	for name, value := range env {
+		if strings.HasPrefix(name, "BASH_FUNC_") {
+			helpers = append(helpers, value)
+		}
+	}
+	plain := strings.NewReplacer(`"`, "", "'", "", ";", " ; ", "\n", " ; ", " ~/", " $HOME/").Replace(script)
+	previous := ""
+	for word := range strings.FieldsSeq(plain) {
+		if previous == "source" || previous == "." {
+			name := os.Expand(word, func(variable string) string { return env[variable] })
+			text, found := readScript(name, env["PWD"])
+			if !found {
+				text, _ = readScript(name, fmt.Sprintf("/proc/%d/cwd", pid))
+			}
+			helpers = append(helpers, text)
+		}
+		previous = word
+	}
+	return helpers
 }
 
 func readScript(name, dir string) (script string, known bool) {

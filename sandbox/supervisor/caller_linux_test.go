@@ -27,6 +27,12 @@ func TestCallersThatMayWatchTheirChild(t *testing.T) {
 		{[]string{"bash", "large"}, true},
 		{[]string{"bash", "-c", waits + "echo ${!}"}, true},
 		{[]string{"bash", "-c", waits + "jobs -p"}, true},
+		{[]string{"bash", "-c", waits + "source plain; . $unknown/activate; ls .\nwatcher"}, false},
+		{[]string{"bash", "-c", waits + "source watcher; true"}, true},
+		{[]string{"bash", "-c", waits + ". ." + dir + "/watcher"}, true},
+		{[]string{"env", "HOME=" + dir, "bash", "-c", waits + ". ~/watcher"}, true},
+		{[]string{"env", "LIB=" + dir, "bash", "-c", waits + `. "${LIB}/watcher"`}, true},
+		{[]string{"env", "BASH_FUNC_watch%%=() { ps -p $!; }", "bash", "plain"}, true},
 		{[]string{"cat", "plain", "-"}, true},
 	} {
 		cmd := exec.Command(c.command[0], c.command[1:]...)
