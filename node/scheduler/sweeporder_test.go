@@ -121,3 +121,18 @@ func TestSweepTakesNoTurnAfterLaterTasksHaveEnded(t *testing.T) {
 		}
 	})
 }
+
+func TestSweepEarnsNoTurnBehindEarlierTasks(t *testing.T) {
+	simulateSweep(t, func(r *rig, command, item, _ job) {
+		earlier := r.submit(command, command, command, command)
+		r.submit(item)
+		r.end(earlier[0])
+		r.pass(30 * time.Second)
+		r.end(earlier[1])
+		next := r.submit(command)[0]
+		r.end(earlier[2])
+		if next.node == "" {
+			r.t.Error("the owner's command waits for a sweep that nothing has passed")
+		}
+	})
+}

@@ -115,3 +115,14 @@ func TestCancelledJobWithoutSuccessorLeavesALostNode(t *testing.T) {
 		c.Await(2*simLease, "its quota is free", func() bool { return !isCompleting(c) })
 	})
 }
+
+func TestCancelledSuccessorKeepsNoJobCompleting(t *testing.T) {
+	for _, next := range []fsm.StepPlan{{Start: fsm.StartRules{Singleton: true}}, {Needs: []fsm.Need{{Job: 1, Any: true, Stopped: true}}}} {
+		simulate(t, workertest.Config{Script: forever(0)}, func(t *testing.T, c *workertest.Cluster) {
+			cancelOnSilentNode(t, c, nil, fsm.StepPlan{})
+			submitJob(t, c, nil, next)
+			c.Do(c.Leader(), fsm.CmdCancelJob, fsm.JobRef{ID: 2})
+			c.Await(2*simLease, "its quota is free", func() bool { return !isCompleting(c) })
+		})
+	}
+}

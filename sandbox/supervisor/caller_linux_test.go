@@ -52,3 +52,11 @@ func TestCallersThatMayWatchTheirChild(t *testing.T) {
 		_ = cmd.Wait() // read fails
 	}
 }
+
+func TestCommandsThatReopenTheirOutput(t *testing.T) {
+	for argument, want := range map[string]bool{"/dev/stdout": true, "--log=/dev/stderr": true, "/dev/stdin": false} {
+		if got := reopensOutput([]string{"tool", argument}); got != want {
+			t.Errorf("tool %s reopens its output: %t, want %t", argument, got, want)
+		}
+	}
+}
