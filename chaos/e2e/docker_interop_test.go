@@ -324,6 +324,7 @@ func TestInteropDockerFigures(t *testing.T) {
 	}
 	h := startDockerHost(t, 1, images)
 	// The second daemon has its files in memory. It comes last, because it removes the bridge.
+	// Only the sandbox's own daemon can load an unusualLayer, so both run a flat copy of the image.
 	script := fmt.Sprintf(`image=%s/busybox:1 url=http://%s memory='-H unix:///mnt/sock'
 		shopt -s inherit_errexit
 		ms() { start=${EPOCHREALTIME/./}; "$@" >/dev/null; echo $(((${EPOCHREALTIME/./} - start) / 1000)); }
@@ -331,8 +332,10 @@ func TestInteropDockerFigures(t *testing.T) {
 		bridged=$(ms docker exec $id sh -ec "$fetch"); idle=$(ms docker exec $id true); own=$(ms sh -ec "$fetch")
 		echo "FIGURE a bridged download against the sandbox's own: $((bridged - idle)) ms against $own ms"
 		mkdir -p /mnt; mount -t tmpfs none /mnt
-		dockerd $memory --data-root /mnt/data --exec-root /mnt/run -p /mnt/pid -b none --iptables=false >/dev/null 2>&1 &
-		until docker $memory pull -q $image 2>/dev/null; do sleep 0.2; done
+		dockerd $memory --data-root /mnt/data --exec-root /mnt/run -p /mnt/pid -b none --iptables=false >/mnt/log 2>&1 &
+		until docker $memory info >/dev/null 2>&1; do kill -0 $! || { cat /mnt/log; exit 1; }; sleep 0.2; done
+		docker export -o /mnt/flat.tar $id; image=flat
+		for daemon in '' "$memory"; do docker $daemon import /mnt/flat.tar $image; done
 		docker $memory info 2>/dev/null | grep 'Storage Driver: overlay2'
 		for i in 1 2 3 4 5; do
 			took=$(ms docker run --rm --network none $image true); disk=$((disk + took))
