@@ -12,7 +12,8 @@ srun --input=shared wc -l
 echo only | srun -n2 --label --input=1 sh -c '[ $SLURM_PROCID = 0 ] || cat'
 srun sh -c 'exit $((SLURM_PROCID == 1 ? 7 : SLURM_PROCID))'
 echo "highest $?"
-srun --kill-on-bad-exit sh -c '[ $SLURM_PROCID = 0 ] && exit 3; sleep 100; echo survived' || echo stopped
+# Each task is one process: Slurm may kill a shell's child first, and the shell then goes on.
+srun --kill-on-bad-exit perl -e 'exit 3 if $ENV{SLURM_PROCID} == 0; sleep 100; print "survived\n"' || echo stopped
 srun -n2 perl -e '$SIG{USR1} = sub { $n++ }; open F, ">ready-$ENV{SLURM_PROCID}"; sleep 1 until $n; sleep 1; print "signals $n\n"'
 END
 submit job.sh
