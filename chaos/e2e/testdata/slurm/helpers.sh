@@ -17,6 +17,7 @@ await() {
 gone() { local rows && rows=$(squeue -h -j "$id") && [ -z "$rows" ]; }
 # Slurm's accounting lags behind its queue, so it is asked until it has all elements.
 accounted() {
+  [ -n "$(sacct -nXP -o State -j "$id")" ] || return
   [ "$(sacct -nXP -o State -j "$id" | grep -vc CANCELLED)" -ge "$1" ] && ! sacct -nP -o State -j "$id" | grep -E 'PENDING|RUNNING|REQUEUED'
 }
 finish() { await gone && await accounted "$1"; }
