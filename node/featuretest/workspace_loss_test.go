@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -146,6 +147,8 @@ func TestDamagedCopyGivesWayToItsSave(t *testing.T) {
 			return nil
 		})
 		volume := accessMust(os.OpenFile(workspaceVolumes(server)[0], os.O_RDWR, 0))(t)
+		// The mount can outlast the stop, and would write its superblock over the damage.
+		nodetest.Eventually(t, func() error { return syscall.Flock(int(volume.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) })
 		secretOK(t, damage(volume))
 		secretOK(t, volume.Close())
 		if r := workspaceExpect(t, c, "dev", "cat f", marker+"\n"); !strings.Contains(r.Notice, "was damaged") || strings.Contains(r.Notice, "were lost") {
