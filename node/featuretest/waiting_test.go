@@ -222,12 +222,13 @@ func TestSlowCausesOfWaiting(t *testing.T) {
 	checkWaitCauses(t, map[string]func(*testing.T, *waitCase){
 		client.WaitNodeLost: func(t *testing.T, w *waitCase) {
 			w.onNode, w.spoils = true, true
-			w.script = `echo ready; [ $HOLDFAST_ATTEMPT != 1 ] || sleep 600`
+			// What ends on SIGTERM could be reported while the worker stops, and would be queued again.
+			w.script = `trap '' TERM; echo ready; [ $HOLDFAST_ATTEMPT != 1 ] || sleep 600`
 			w.spec.LostAfter = client.Duration(time.Hour)
 			worker := w.startWorker(t)
 			w.begin = func() {
 				w.awaitOutput(t)
-				workspaceExpect(t, w.c, "dev", "true", "")
+				workspaceExpect(t, w.c, "dev", "trap '' TERM; sleep 600 >/dev/null 2>&1 &", "")
 				worker.Stop(t)
 			}
 			w.end = func() { worker.Restart(t) }
