@@ -64,10 +64,10 @@ func (u *upgradable) upgrade(node int, keepPrevious bool) {
 	u.awaitGVisor()
 }
 
+// It is not parallel, because with the race detector it needs most of its time limit.
 // guards P11
 func TestGVisorMemorySurvivesAnUpgrade(t *testing.T) {
 	suite.Mark(t, suite.Full)
-	t.Parallel()
 	released := releasedBinary(t, 4)
 	if !inPrivateNetwork(t) {
 		return
