@@ -3,9 +3,12 @@
 package guest_test
 
 import (
+	"fmt"
+	"net"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast/sandbox"
 )
@@ -32,26 +35,44 @@ func TestGuestsHaveDifferentProcessIDs(t *testing.T) {
 
 func TestForksGoOnWithDifferentProcessIDs(t *testing.T) {
 	m := newMachine(t)
-	// It starts no process until it is restored, and the agent then has a second to skip IDs.
-	spec := m.spec(t, `mkfifo /tmp/never; exec 3<>/tmp/never; echo >/ready
-		until [ -e /run/secrets/restored ]; do read -t 0.05 <&3; done
-		read -t 1 <&3; sh -c 'echo $$' >/dev/shm/pid; read <&3`)
+	spec := m.spec(t, `nc -l -p 7000 -e sh & until netstat -ltn | grep -q :7000; do :; done; echo >/ready; wait`)
 	g := m.start(t, spec, "")
 	awaitLines(t, g, "/ready", 1)
 	memory := suspend(t, g)
-	spec.Secrets = []sandbox.Secret{{Name: "restored", Value: []byte("yes")}}
 	var pids [2]int
 	for i := range pids {
 		g := m.start(t, spec, memory)
-		pid, err := strconv.Atoi(strings.TrimSpace(awaitLines(t, g, "/dev/shm/pid", 1)))
+		shell, err := g.Dial(t.Context(), 7000)
 		check(t, err)
-		pids[i] = pid
+		pids[i] = settledPID(t, shell)
+		shell.Close()
 		g.Kill(sandbox.EndCancelled)
 		g.Wait()
 	}
 	if max(pids[0]-pids[1], pids[1]-pids[0]) < 20 {
 		t.Errorf("two forks go on with the IDs %v", pids)
 	}
+}
+
+// settledPID has a shell start processes until the agent no longer skips IDs between them, and
+// returns the last ID less their number. It reads no file, since the agent takes an ID for each read.
+func settledPID(t *testing.T, shell net.Conn) int {
+	t.Helper()
+	check(t, shell.SetDeadline(time.Now().Add(time.Minute)))
+	var last, started int
+	for inARow := 0; inARow < 20; inARow++ {
+		_, err := fmt.Fprintln(shell, "true & wait $!; echo $!")
+		check(t, err)
+		var pid int
+		_, err = fmt.Fscanln(shell, &pid)
+		check(t, err)
+		if pid != last+1 {
+			inARow = 0
+		}
+		last = pid
+		started++
+	}
+	return last - started
 }
 
 func TestGuestShowsLoopbackInSys(t *testing.T) {
