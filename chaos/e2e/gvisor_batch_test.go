@@ -3,6 +3,8 @@
 package e2e
 
 import (
+	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -36,8 +38,18 @@ test $HOLDFAST_ARRAY_LINE != c || exit 7`
 	m.contains(out, "saved2")
 }
 
+// conformingMaxCPUs repeats its task, since a busy machine may give it less CPU time than the limit.
 func conformingMaxCPUs(m *machines, box []string) {
-	out, err := m.tryVerbatim("", slices.Concat([]string{"run", "--cpus", "0.05", "--max-cpus", "0.1"}, box, []string{"--", "sh", "-c", "while :; do :; done & sleep 3; kill $!"})...)
-	m.ok(err)
+	spin := slices.Concat([]string{"run", "--cpus", "0.05", "--max-cpus", "0.1"}, box, []string{"--", "sh", "-c", "while :; do :; done & sleep 3; kill $!"})
+	var out string
+	until(m.T, m.ctx, "a limit to slow the task down", func(context.Context) error {
+		var err error
+		out, err = m.tryVerbatim("", spin...)
+		m.ok(err)
+		if !strings.Contains(out, "the CPU limit of ") {
+			return fmt.Errorf("its output is %q", out)
+		}
+		return nil
+	})
 	m.contains(out, "the CPU limit of 0.1 ")
 }

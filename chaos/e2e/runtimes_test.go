@@ -19,20 +19,26 @@ func TestRuntimesConform(t *testing.T) {
 	all := startMachines(t, 1)
 	for _, runtime := range []string{"native", "gvisor"} {
 		box := []string{"--runtime", runtime, "--image", "box:1", "--writable", "--disk", "64MiB", "--memory", "128MiB"}
-		t.Run(runtime+"/task", func(t *testing.T) { conformingTask(all.in(t), box) })
-		t.Run(runtime+"/job", func(t *testing.T) { conformingJob(all.in(t), runtime) })
-		t.Run(runtime+"/batch", func(t *testing.T) { conformingBatch(all.in(t), box) })
-		t.Run(runtime+"/max cpus", func(t *testing.T) { conformingMaxCPUs(all.in(t), box) })
-		t.Run(runtime+"/writes", func(t *testing.T) { conformingWrites(all.in(t), runtime, box) })
-		t.Run(runtime+"/workspace", func(t *testing.T) {
-			m := all.in(t)
+		// Each part has its own time limit: together they take minutes on a busy machine.
+		part := func(name string, conforms func(*machines)) {
+			t.Run(runtime+"/"+name, func(t *testing.T) {
+				m := all.in(t)
+				m.ctx = bounded(t)
+				conforms(m)
+			})
+		}
+		part("task", func(m *machines) { conformingTask(m, box) })
+		part("job", func(m *machines) { conformingJob(m, runtime) })
+		part("batch", func(m *machines) { conformingBatch(m, box) })
+		part("max cpus", func(m *machines) { conformingMaxCPUs(m, box) })
+		part("writes", func(m *machines) { conformingWrites(m, runtime, box) })
+		part("workspace", func(m *machines) {
 			m.holdfast(append([]string{"workspace", "create", runtime, "--user", "ann", "--allow-host", m.server}, box...)...)
 			conformingCommands(m, runtime)
 			conformingFiles(m, runtime)
 			conformingNetwork(m, runtime)
 		})
-		t.Run(runtime+"/no hosts", func(t *testing.T) {
-			m := all.in(t)
+		part("no hosts", func(m *machines) {
 			m.holdfast(append([]string{"workspace", "create", runtime + "-closed"}, box...)...)
 			conformingInit(m, runtime+"-closed")
 			conformingWithoutHosts(m, runtime+"-closed")
