@@ -123,7 +123,10 @@ func agentRunsTemplate(t *testing.T, n *nodetest.Node) {
 	id := s.want("submit_task", run, "ok: ")["task_id"]
 	s.want("get_task", mcpJSON{"task_id": id, "wait_seconds": 50}, `"exit_code":3`, `"stdout":"abcd"`)
 	run["wait_seconds"] = 0
+	// A command that has already ended would be reported as such.
+	run["command"] = mcpShell("until [ -e proceed ]; do sleep 0.02; done; cat saved new - >out; exit 3")
 	r := s.want("run_command", run, `"state":"running"`)
+	s.want("workspace_write_files", mcpJSON{"workspace": r["workspace"], "files": mcpFiles("proceed", "")}, "ok: ")
 	s.want("workspace_get_process", mcpJSON{"workspace": r["workspace"], "process": r["process"], "wait_seconds": 50}, `"exit_code":3`)
 	s.want("workspace_read_file", mcpJSON{"workspace": r["workspace"], "path": "out"}, `"content":"bcd"`)
 	s.want("workspace_delete", mcpJSON{"workspace": r["workspace"]}, "ok: ")
