@@ -318,13 +318,27 @@ func (l *leaver) stopTheRest(t *testing.T) {
 }
 
 // guards P7
-func TestEveryLossOfRightsWithEverythingOwned(t *testing.T) {
+func TestCommonLossesOfRightsWithEverythingOwned(t *testing.T) {
 	suite.Mark(t, suite.Cluster)
 	t.Parallel()
+	common := []string{"disabled", "moved", "signed-out", "key-revoked"}
+	checkLosses(t, slices.DeleteFunc(slices.Clone(lossesOfRights), func(loss lossOfRight) bool {
+		return !slices.Contains(common, loss.name)
+	}))
+}
+
+// guards P7
+func TestEveryLossOfRightsWithEverythingOwned(t *testing.T) {
+	suite.Mark(t, suite.Full)
+	t.Parallel()
+	checkLosses(t, lossesOfRights)
+}
+
+func checkLosses(t *testing.T, losses []lossOfRight) {
 	n, ctx := loginOn(t, secretCluster(t, 1)[0]), t.Context()
 	accessMust(n.Admin.CreateRole(ctx, client.RoleRequest{Name: "inviter", Actions: []string{"invite-user"}}))(t)
 	var leavers []*leaver
-	for _, loss := range lossesOfRights {
+	for _, loss := range losses {
 		l := newLeaver(t, n, loss)
 		l.acquire(t)
 		leavers = append(leavers, l)

@@ -3,6 +3,7 @@ package worker_test
 import (
 	"context"
 	"math/rand/v2"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -135,7 +136,11 @@ func TestManyTasks(t *testing.T) {
 // guards P1, P2, P3, P5: workers crash and are cut off, leaders change and are
 // deposed without knowing; every task still ends, without an overlap.
 func TestChaos(t *testing.T) {
-	for seed := range uint64(6) {
+	seeds := uint64(2)
+	if os.Getenv("FULL") != "" {
+		seeds = 6
+	}
+	for seed := range seeds {
 		random := rand.New(rand.NewPCG(seed, 1))
 		runs := func(k protocol.Key) workertest.Script {
 			return workertest.Script{Runs: time.Duration(k.Task%7) * 300 * time.Millisecond, Exit: worker.Exit{Reason: fsm.EndExit},
