@@ -13,7 +13,7 @@ const twoDays = 48 * time.Hour
 
 // A cluster starts after a night, and n1 leads.
 func TestOnlyAMajorityOfClocksMakesTheTimeJump(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Cluster, suite.RaceIfFull)
 	const night = 8 * time.Hour
 	for name, tc := range map[string]struct {
 		own   time.Duration

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/chaos/suite"
 )
 
 // A bad command is refused with a result, and the state is as it was.
@@ -205,6 +207,7 @@ func TestTimesAtTheEdge(t *testing.T) {
 // guards P10: submitters cannot fill the memory of every replica with the input of
 // tasks that nobody runs, nor with that of tasks that have ended.
 func TestTasksAreBoundedInBytes(t *testing.T) {
+	suite.Mark(t, suite.RaceIfFull)
 	const most = 10 << 20
 	r := newRig(t, Limits{StateBytes: most})
 	r.node("n1", nil)

@@ -14,7 +14,7 @@ import (
 )
 
 func TestStatusOfTheFirstServerAfterAPowerCut(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	key := []byte("LastApplied")
 	nodes := threeNodes(t)

@@ -12,7 +12,7 @@ import (
 //
 // guards P3
 func TestStoppedWorkersTasksDieWithItsLease(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	ctx := bounded(t)
 	c := start(t, ctx, cluster.Options{})

@@ -193,7 +193,7 @@ func TestServersFormOneCluster(t *testing.T) {
 
 // guards P13 P18
 func TestFormedClusterOutlivesItsVolumes(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Cluster, suite.Full)
 	t.Parallel()
 	o := newOrchestrator(t, 3)
 	o.formUnderFaults(100)

@@ -20,7 +20,7 @@ import (
 // another leads meanwhile, and its guardian heals it and sees it serve. With a
 // node down there is nothing to spare, and the next order is refused.
 func TestGameday(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	ctx := bounded(t)
 	c := start(t, ctx, cluster.Options{})

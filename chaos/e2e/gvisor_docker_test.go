@@ -28,6 +28,7 @@ func TestGVisorKeepsProcessesWithAnotherMemoryLimit(t *testing.T) {
 }
 
 func TestGVisorSaysWhatDockerNeeds(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 1)
 	out, _ := m.try("", "run", "--docker", "--image", "box:1", "--", "true")

@@ -99,6 +99,7 @@ func (w startedWriter) Write(p []byte) (int, error) {
 }
 
 func TestGVisorPauseEndsObserversAndConnectsShareAResume(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 1)
 	m.holdfast("template", "create", "box", "--runtime", "gvisor", "--image", "box:1", "--memory", "128MiB")
@@ -261,6 +262,7 @@ func TestGVisorSavesFileMetadata(t *testing.T) {
 }
 
 func TestGVisorOtherUsersStartAtHome(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 1)
 	e2b := m.dialE2B()

@@ -118,6 +118,7 @@ func (c *lossCluster) testDrain() {
 
 // guards P17
 func TestGVisorAndNativeTellWhatAFailureCosts(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	onBothRuntimes(t, (*lossCluster).testFailure)
 }

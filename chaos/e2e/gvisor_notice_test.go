@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	mock "holdfast/chaos/internal/outside"
+	"holdfast/chaos/suite"
 	"holdfast/client/bucket/buckettest"
 )
 
@@ -15,6 +16,7 @@ import (
 //
 // guards P17
 func TestGVisorSavesItsFilesWithinTheNotice(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 1, "HOLDFAST_NOTICE=16s")
 	gate := &mock.Gate{Service: new(buckettest.Bucket)}

@@ -8,9 +8,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"holdfast/chaos/suite"
 )
 
 func TestGVisorTaskStartsFromASave(t *testing.T) {
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 1)
 	m.dir = m.TempDir()

@@ -422,7 +422,7 @@ func TestOutputsInABucket(t *testing.T) {
 }
 
 func TestDrillLeavesResultsInABucketAlone(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	r, ctx := newEgressAuthority(t), t.Context()
 	r.Node = nodetest.Start(t, 1, r.configure)[0]

@@ -39,7 +39,7 @@ func buildApp(t *testing.T, c *client.Client, spec client.TaskSpec, text string,
 }
 
 func TestBuildWithStagesAndMounts(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	server := secretCluster(t, 1)[0]
 	ctx, c := t.Context(), server.Client(t, server.Token(t, "submitter"))

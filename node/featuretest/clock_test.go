@@ -31,7 +31,7 @@ func clockProblems(t *testing.T, n *nodetest.Node, want ...string) {
 }
 
 func TestSoleServerBootsWithAFastClock(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	n, ctx := nodetest.Start(t, 1)[0], t.Context()
 	boot := func(ahead time.Duration) {

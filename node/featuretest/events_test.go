@@ -78,7 +78,7 @@ func eventsCertificate(t *testing.T) (tls.Certificate, string) {
 }
 
 func TestBurstAcrossNodesRaisesOneAlert(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	var received atomic.Int32
 	var healthy atomic.Bool

@@ -14,7 +14,7 @@ import (
 )
 
 func TestOneBrokenGPUFailsNoTask(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	dir := standInDevices(t, 3)
 	c := nodetest.Start(t, 1, func(c *node.Config) { c.Sandbox.Devices = []string{"gpu=" + dir + "/unit*"} })[0].Admin

@@ -15,7 +15,7 @@ import (
 
 // The host's own directory knows nobody, who is not in group 1.
 func TestBoundGroupsAreComparedWithTheHosts(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	nobody := accessMust(user.Lookup("nobody"))(t)
 	number := func(text string) uint32 { return uint32(accessMust(strconv.Atoi(text))(t)) }

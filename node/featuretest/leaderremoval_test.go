@@ -12,7 +12,7 @@ import (
 )
 
 func TestRefusedRemovalKeepsTheLeader(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	t.Parallel()
 	ctx, nodes := t.Context(), nodetest.Start(t, 3)
 	c, stopped := nodes[0].Admin, nodes[2].ID()

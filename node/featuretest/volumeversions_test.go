@@ -85,7 +85,7 @@ func TestVolumeReaderUnpacksOnlyTheChange(t *testing.T) {
 }
 
 func TestDeletedVolumeLeavesNoLayer(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	n := volumeNode(t)
 	volumeWrite(t, n.Admin, "f", "private")
 	blobRun(t, n.Admin, "grep private /data/f", volumeSpec("ro"), "succeeded")

@@ -178,7 +178,7 @@ func TestSimulation(t *testing.T) {
 
 // Seeds that have found something are run again.
 func TestKnownSeeds(t *testing.T) {
-	suite.Mark(t, suite.Cluster)
+	suite.Mark(t, suite.Full)
 	file, err := os.ReadFile("testdata/seeds.txt")
 	if err != nil {
 		t.Fatal(err)
