@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -65,6 +66,21 @@ func awaitWrites(t *testing.T, v *Volume) {
 	t.Helper()
 	before := writtenTo(v)
 	eventually(t, "the writer goes on", func() bool { return writtenTo(v) > before })
+}
+
+// awaitStuckWriter returns once no signal can end the writer of a frozen volume on disk.
+func awaitStuckWriter(t *testing.T, s *Sandbox, v *Volume) {
+	t.Helper()
+	if !v.onDisk {
+		return // Freeze has waited for the pause
+	}
+	holdings, err := s.Holdings()
+	mustDo(t, err)
+	eventually(t, "the writer is stuck", func() bool {
+		return slices.ContainsFunc(holdings.PIDs, func(pid int) bool {
+			return strings.Contains(readText(fmt.Sprintf("/proc/%d/stat", pid)), ") D ")
+		})
+	})
 }
 
 func onDiskAndInMemory(t *testing.T, test func(t *testing.T, file string)) {
@@ -126,7 +142,7 @@ func TestFreezeEndsByItself(t *testing.T) {
 
 		thaw, err = s.Freeze(v, time.Hour)
 		mustDo(t, err)
-		time.Sleep(stillFor) // for the writer to get stuck
+		awaitStuckWriter(t, s, v)
 		s.Kill(EndCancelled)
 		eventually(t, "the frozen sandbox ends", s.over)
 		if err := thaw(); !errors.Is(err, ErrFreezeInterrupted) {
@@ -202,10 +218,12 @@ func runFrozenNode(t *testing.T, file string) {
 	report.ID = s.id
 	report.Sandbox = holdings.PIDs
 	others := childProcesses()
-	_, err = s.Freeze(v, time.Minute)
+	thaw, err := s.Freeze(v, time.Minute)
 	mustDo(t, err)
+	// The garbage collector would close the guard's socket, which ends the freeze.
+	defer runtime.KeepAlive(thaw)
 	report.Guard = slices.DeleteFunc(childProcesses(), func(pid int) bool { return slices.Contains(others, pid) })[0]
-	time.Sleep(stillFor) // for the writer to get stuck
+	awaitStuckWriter(t, s, v)
 	r.Extend(2 * time.Second)
 	mustDo(t, r.launcher.hold(r.holdUntil.Load())) // Extend only queues it, and the node may be stopped at once
 	mustDo(t, json.NewEncoder(os.Stdout).Encode(report))
