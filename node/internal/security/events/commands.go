@@ -91,8 +91,9 @@ func (s *Service) QueryCommands(ctx context.Context, q client.EventQuery) (clien
 	if _, exists := fsm.FindNamespace(s.host.State, q.Namespace); !exists {
 		return client.EventList{}, pipeline.Errorf(client.CodeNotFound, "namespace %.64q does not exist", q.Namespace)
 	}
-	q.Namespace = s.commandLogName(q.Namespace) // a server that lags may still know a deleted namesake
-	return s.queryAll(ctx, methodCommands, s.queryOwnCommands, q)
+	namespace := q.Namespace
+	q.Namespace = s.commandLogName(namespace) // a server that lags may still know a deleted namesake
+	return s.queryAll(ctx, namespace, methodCommands, s.queryOwnCommands, q)
 }
 
 func (s *Service) queryOwnCommands(ctx context.Context, q client.EventQuery) (page, error) {

@@ -17,6 +17,7 @@ import (
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/settings"
 	"holdfast/node/internal/lib/outcome"
+	"holdfast/node/internal/lib/share"
 )
 
 var (
@@ -37,6 +38,7 @@ const (
 type Service struct {
 	host        *feature.Host
 	store       *store
+	searches    *share.Pool
 	probes      probes
 	commands    commandLogs
 	subscribers []func(client.Event)
@@ -51,7 +53,8 @@ var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 		store: newStore(filepath.Join(h.DataDir, "events"), h.Now, metrics.NewCounter(prometheus.CounterOpts{
 			Name: "holdfast_events_dropped_total", Help: "Security events that were not written to the event files.",
 		})),
-		total: metrics.NewCounterVec(prometheus.CounterOpts{Name: "holdfast_events_total", Help: "Security events on this node."}, []string{"type"}),
+		searches: share.NewPool("bytes for searches of events", searchBytes),
+		total:    metrics.NewCounterVec(prometheus.CounterOpts{Name: "holdfast_events_total", Help: "Security events on this node."}, []string{"type"}),
 	}
 	s.total.WithLabelValues("auth.failed") // so that a rate shows the first failure
 	h.AuditLog.Observe(func(r audit.Record, namespace string) {

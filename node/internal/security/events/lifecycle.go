@@ -132,7 +132,7 @@ func (s *Service) QueryLifecycle(ctx context.Context, q client.EventQuery) (clie
 	if q.Namespace != fsm.DefaultNamespace && !timeWasSetBack && q.Since.Before(created) { // earlier ones are those of a deleted namesake
 		q.Since = created
 	}
-	return s.queryAll(ctx, methodLifecycle, s.queryOwnLifecycle, q)
+	return s.queryAll(ctx, q.Namespace, methodLifecycle, s.queryOwnLifecycle, q)
 }
 
 func (s *Service) queryOwnLifecycle(ctx context.Context, q client.EventQuery) (page, error) {

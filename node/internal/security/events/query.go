@@ -77,14 +77,15 @@ func (s *Service) Query(ctx context.Context, q client.EventQuery) (client.EventL
 	if err := checkSearch(q.Types, false); err != nil {
 		return client.EventList{}, err
 	}
-	return s.queryAll(ctx, methodQuery, s.queryOwn, q)
+	return s.queryAll(ctx, "", methodQuery, s.queryOwn, q)
 }
 
 func (s *Service) queryOwn(ctx context.Context, q client.EventQuery) (page, error) {
 	return s.store.query(ctx, s.host.NodeID, q)
 }
 
-func (s *Service) queryAll(ctx context.Context, method string, own ownQuery, q client.EventQuery) (list client.EventList, err error) {
+// queryAll counts against the share of a namespace, or of the cluster's auditors for "".
+func (s *Service) queryAll(ctx context.Context, namespace, method string, own ownQuery, q client.EventQuery) (list client.EventList, err error) {
 	q.Limit = min(cmp.Or(q.Limit, 100), MaxLimit)
 	at := cursor{s.host.Now(), map[string]position{}}
 	if q.Cursor != "" {
@@ -99,13 +100,19 @@ func (s *Service) queryAll(ctx context.Context, method string, own ownQuery, q c
 			return list, pipeline.Errorf(client.CodeNotFound, "no server %.64q: see 'holdfast nodes list'; worker-only nodes keep no events", q.Node)
 		}
 	}
-	request, err := json.Marshal(q)
+	pages, missing, err := s.search(ctx, namespace, nodes, q, func(nodes []fsm.NodeView, q client.EventQuery) (map[string]page, []client.MissingNode, error) {
+		request, err := json.Marshal(q)
+		if err != nil {
+			return nil, nil, err
+		}
+		pages, missing := gatherFrom(ctx, s.host, nodes, method, request, callTimeout, func(ctx context.Context) (page, error) {
+			return own(ctx, q)
+		})
+		return pages, missing, nil
+	})
 	if err != nil {
 		return list, err
 	}
-	pages, missing := gatherFrom(ctx, s.host, nodes, method, request, callTimeout, func(ctx context.Context) (page, error) {
-		return own(ctx, q)
-	})
 	list = client.EventList{Events: []client.Event{}, Missing: missing}
 	for node, p := range pages {
 		for _, e := range p.Events {
