@@ -6,7 +6,7 @@ package fsm
 // which it does only when every node has registered with that level.
 const (
 	BaseFeatureLevel = 1
-	FeatureLevel     = 12
+	FeatureLevel     = 13
 )
 
 // levelIf returns the level of a field that is set, for a featureLevel method.
@@ -278,27 +278,24 @@ const (
 	waiverLevel = 11
 )
 
-// Level 12, which no release has shipped.
+// Level 12.
+const (
+	// backgroundLevel is the feature level of Quota.DefaultAwaitBackground.
+	backgroundLevel = 12
+	// CommandRecordLevel is the feature level of TaskCommands.
+	CommandRecordLevel = 12
+	// JobSocketLevel is the feature level of Spec.JobSocket, SubmitJob.Parent and User.SignOuts.
+	JobSocketLevel = 12
+	// KeepRevokedLevel is the feature level from which a portable snapshot names its cluster, and every
+	// leader honours RestoreOptions.KeepRevoked.
+	KeepRevokedLevel = 12
+	// ManyGroupsLevel is the feature level from which a host account can have more than MaxHostGroups.
+	ManyGroupsLevel = 12
+	// SlurmLevel is the feature level of Spec.Slurm, Shape.Sharing, StartRules, the conditions of a Need,
+	// requeued attempts, and MaxJobsSetting.
+	SlurmLevel = 12
+	// SweepLevel is the feature level of Shape.Sweep.
+	SweepLevel = 12
+)
 
-// ManyGroupsLevel is the feature level from which a host account can have more than MaxHostGroups.
-const ManyGroupsLevel = 12
-
-// CommandRecordLevel is the feature level of TaskCommands.
-const CommandRecordLevel = 12
-
-// SweepLevel is the feature level of Shape.Sweep.
-const SweepLevel = 12
-
-// JobSocketLevel is the feature level of Spec.JobSocket, SubmitJob.Parent and User.SignOuts.
-const JobSocketLevel = 12
-
-// KeepRevokedLevel is the feature level from which a portable snapshot names its cluster, and every
-// leader honours RestoreOptions.KeepRevoked.
-const KeepRevokedLevel = 12
-
-// backgroundLevel is the feature level of Quota.DefaultAwaitBackground.
-const backgroundLevel = 12
-
-// SlurmLevel is the feature level of Spec.Slurm, Shape.Sharing, StartRules, the conditions of a Need,
-// requeued attempts, and MaxJobsSetting.
-const SlurmLevel = 12
+// Level 13, which no release has shipped.

@@ -167,7 +167,7 @@ func TestInteropDeployUpgradesTheRelease(t *testing.T) {
 
 	f.deploy("upgrade"+hosts, -1, "", signalAt("waiting for the node", os.Kill))
 	f.deploy("upgrade"+hosts, 0, "finish upgrade")
-	requireLevel(12)
+	requireLevel(13)
 	for _, n := range fleetJSON[client.NodeList](f, "nodes").Nodes {
 		if n.State != "ready" {
 			t.Errorf("%s is %s", n.Name, n.State)

@@ -15,7 +15,7 @@ import (
 )
 
 // thisRelease is the release that knows all that this program can ask for.
-const thisRelease = "0.12.0"
+const thisRelease = "0.13.0"
 
 // addedFields lists the fields that earlier releases added to existing requests. Any
 // other field that a server does not know is taken to be new in thisRelease.
@@ -48,6 +48,7 @@ var addedFields = map[string][]string{
 		"await_background", "files_from", "hide", "host_account", "move_after", "on_loss", "raw", "raw_stdin", "reclaim", "remove_host_account",
 		"without_quorum",
 	},
+	"0.12.0": {"containers", "default_await_background", "job_socket", "keep_revoked", "kill_background", "slurm", "start", "waiting"},
 }
 
 // fieldFlags has the flags of fields that are neither named alike nor in Places.
