@@ -118,7 +118,7 @@ func TestFilterFinishesAfterAwaitedProcessesAreKilled(t *testing.T) {
 		"a busy one":  "exec > >(sort); (while sleep 0.05; do echo >&2; done) & seq 3",
 	} {
 		s, stdout, _ := start(t, r, shell("exec bash -c '"+script+"'"))
-		if res := s.Wait(); stdout.String() != "1\n2\n3\n" || res.failed() || !strings.Contains(res.Message, "killed") {
+		if res := s.Wait(); stdout.String() != "1\n2\n3\n" || res.failed() || strings.Contains(res.Message, "killed") != (name == "a busy one") {
 			t.Errorf("%s: %q, %+v", name, stdout.String(), res)
 		}
 	}

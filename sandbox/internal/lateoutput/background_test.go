@@ -66,7 +66,7 @@ func TestSorterRemembersEarlierRounds(t *testing.T) {
 }
 
 func TestWarningNamesWhatMayBeMissed(t *testing.T) {
-	r := Remains{Outputs: []string{"/work/answer", "/work/out", "/work/*.csv", "/work/runs/**/*.txt", "/work/a[1"}}
+	r := Remains{Outputs: []string{"/work/answer", "/work/out", "/work/*.csv", "/work/runs/**/*.txt", "/work/a[1"}, OnlyFilters: true}
 	for file, warns := range map[string]bool{
 		"/work/answer": true, "/work/out/deep/file": true, "/work/a.csv": true, "/work/runs/a/b/c.txt": true, "/work/a[1": true,
 		"/work/server.log": false, "/work/outer": false, "/tmp/answer": false, "/work/runs/a/c.log": false, "/work/c.txt": false,
@@ -111,7 +111,7 @@ func TestStartingWorkIsNotKilledUnnoticed(t *testing.T) {
 			t.Errorf("%s: starting is %v", name, got)
 		}
 	}
-	if (Remains{}).warnOfKilled([]process{{name: "cp", active: true}}) == "" {
+	if (Remains{OnlyFilters: true}).warnOfKilled([]process{{name: "cp", active: true}}) == "" {
 		t.Error("a loop's short command is killed without a warning")
 	}
 }
@@ -201,5 +201,18 @@ func TestWarningsNameTheOutputAndTheFlag(t *testing.T) {
 	}
 	if warning := r.warnOfRanOn(&p); warning != "" {
 		t.Errorf("it was asked to run on: %q", warning)
+	}
+}
+
+func TestAwaitedServerIsKilledWithoutAWarning(t *testing.T) {
+	// It is active for a moment whenever it polls.
+	server := []process{{name: "server", active: true, handlesStop: true, writes: []string{"pipe:[1]"}, files: []string{"/tmp/log"}}}
+	r := Remains{Outputs: []string{"/work/r"}}
+	if warning := r.warnOfKilled(server); warning != "" {
+		t.Errorf("it warns: %s", warning)
+	}
+	r.OnlyFilters = true
+	if r.warnOfKilled(server) == "" {
+		t.Error("a process that got no time is killed without a warning")
 	}
 }

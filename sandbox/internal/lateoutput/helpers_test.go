@@ -54,7 +54,7 @@ func TestIdleProcessThatMayWriteIsNamed(t *testing.T) {
 		"sleep 100 &":         {process{name: "sleep", writes: stdout}, false},
 		"server >log 2>&1 &":  {process{name: "server"}, false},
 	} {
-		if warning := (Remains{}).warnOfKilled([]process{c.killed}); (warning != "") != c.warns {
+		if warning := (Remains{OnlyFilters: true}).warnOfKilled([]process{c.killed}); (warning != "") != c.warns {
 			t.Errorf("%s: %q", name, warning)
 		}
 	}

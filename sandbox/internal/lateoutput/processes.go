@@ -40,6 +40,8 @@ type process struct {
 	// These are set by readDescriptors.
 	reads, writes []string // pipes: as its standard input, or with a name; and all that it can write to
 	files         []string // regular files that it has open for writing
+
+	awaitsFilter bool // it was killed while it waited for a busy filter
 }
 
 func (p process) olderThan(other process) bool {

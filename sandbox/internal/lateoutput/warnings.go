@@ -16,7 +16,7 @@ func (s *sorter) noteFilters(all map[int]process, settled bool) {
 		}
 		// The subshell of "(cat data | sort >tmp; mv tmp out) &" is idle only because it waits for sort.
 		if parent, killed := s.killed[p.parent]; killed && p.active {
-			parent.active = true
+			parent.awaitsFilter = true
 			s.killed[p.parent] = parent
 		}
 		// Once cat has exited, the solver of "cat problem | solver &" looks like the gzip of "tool > >(gzip) & wait".
@@ -34,9 +34,14 @@ func inOrderOfIDs(processes map[int]process) []process {
 // warnOfKilled names the killed process whose work is most likely to be missed, or returns "".
 func (r Remains) warnOfKilled(killed []process) string {
 	writesOutput := func(p process) bool { return r.outputOf(p) != "" }
+	awaitsFilter := func(p process) bool { return p.awaitsFilter }
 	isBusy := func(p process) bool { return p.active }
 	mayWrite := func(p process) bool { return (p.handlesStop || len(p.writes) > 0) && p.name != "sleep" }
-	for _, matters := range []func(process) bool{writesOutput, isBusy, mayWrite} {
+	signs := []func(process) bool{writesOutput, awaitsFilter}
+	if r.OnlyFilters { // otherwise they have been awaited until they were idle, as a server is
+		signs = append(signs, isBusy, mayWrite)
+	}
+	for _, matters := range signs {
 		i := slices.IndexFunc(killed, matters)
 		if i < 0 {
 			continue
