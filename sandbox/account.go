@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -26,6 +25,10 @@ type HostAccount struct {
 	// Unresponsive are mount points of the host that are known to hang. One that lies
 	// below a mount is left out without being touched.
 	Unresponsive []string
+	// OtherUsers and OtherGroups name the owners of other people's files, in a sandbox without a RootFS.
+	// The first name of an ID counts. IDs outside the ranges are left out, and so is the end of a very long list.
+	OtherUsers  []NamedUser
+	OtherGroups []Group
 }
 
 // Group is a group of a HostAccount.
@@ -59,7 +62,7 @@ func (s Spec) withAccount() (Spec, error) {
 	for _, g := range a.Groups {
 		fields += g.Name
 	}
-	if strings.ContainsAny(fields, ":\n\x00") {
+	if !fitsAField(fields) {
 		return s, invalid("Account", "a name or the home has a colon or a control character")
 	}
 	s.Mounts = slices.Clone(s.Mounts)
@@ -84,16 +87,6 @@ func (a *HostAccount) call(f func() error) error {
 	})
 }
 
-// etcFiles returns /etc/passwd and /etc/group with the account in place of the usual user.
-func (a *HostAccount) etcFiles() (passwd, group string) {
-	passwd = fmt.Sprintf("root:x:0:0:root:/:/usr/sbin/nologin\n%s:x:%d:%d::%s:/bin/bash\n", a.Name, a.UID, a.Groups[0].ID, a.Home)
-	group = "root:x:0:\n"
-	for _, g := range a.Groups {
-		group += fmt.Sprintf("%s:x:%d:%s\n", cmp.Or(g.Name, fmt.Sprint(g.ID)), g.ID, a.Name)
-	}
-	return passwd + "nobody:x:65534:65534:nobody:/:/usr/sbin/nologin\n", group + "nogroup:x:65534:\n"
-}
-
 // accountRequest is what the launcher knows of a HostAccount.
 type accountRequest struct {
 	Groups []uint32 `json:"groups,omitempty"` // the supplementary ones, in the launcher's namespace
@@ -109,7 +102,7 @@ func (c *cell) openAccount(req *request, g grants) (*os.File, error) {
 	inside := *cmp.Or(g.user, &User{taskID, taskID})
 	if g.rootFS == "" && g.user == nil { // an image has its own accounts
 		inside = c.who.host
-		req.Account.Passwd, req.Account.Group = g.account.etcFiles()
+		req.Account.Passwd, req.Account.Group = g.account.etcFiles(c.rt.users, c.rt.groups)
 	}
 	req.Account.UIDMap = c.rt.users.accountMap(c.who.host.UID, inside.UID)
 	req.Account.GIDMap = c.rt.groups.accountMap(c.who.host.GID, inside.GID)
