@@ -17,6 +17,9 @@ func init() {
 		exit("slurmstepd", runProgram(os.Args[1], os.Args[2:]))
 	case len(os.Args) > 0 && slices.Contains(linkedCommands, path.Base(os.Args[0])) && inJob():
 		name := path.Base(os.Args[0])
+		if err := preferSitesProgram(name); err != nil {
+			exit(name, err)
+		}
 		job, err := readDefaults() // a script may have put a child's ID in SLURM_JOB_ID
 		if err != nil {
 			job = parseEnviron(os.Environ())
