@@ -106,7 +106,7 @@ func nodeDecides(name string) bool {
 // export applies a step's --export. Without ALL, it leaves the named variables, Slurm's, and the node's, such as the proxy's.
 func (e environ) export(list string, node environ) {
 	items := SplitExport(list)
-	if !slices.ContainsFunc(items, func(item string) bool { return strings.EqualFold(item, "ALL") }) {
+	if !exportsAll(items) {
 		kept := func(name string) bool { return strings.HasPrefix(name, "SLURM") || slices.Contains(items, name) }
 		maps.DeleteFunc(e, func(name, _ string) bool { return !kept(name) && name != "CUDA_VISIBLE_DEVICES" })
 		for name, value := range node {
@@ -119,15 +119,25 @@ func (e environ) export(list string, node environ) {
 	maps.Copy(e, parseEnviron(items))
 }
 
+func exportsAll(items []string) bool {
+	return slices.ContainsFunc(items, func(item string) bool { return strings.EqualFold(item, "ALL") })
+}
+
+// exports reports whether a step's --export passes on its caller's value of a variable.
+func exports(list, name string) bool {
+	items := SplitExport(list)
+	return exportsAll(items) || slices.Contains(items, name)
+}
+
 // limitThreads sizes for a step those pools that still have the node's default for the whole job.
 func (e environ) limitThreads(cpus int, node environ) {
 	for _, name := range []string{"OMP_NUM_THREADS", "GOMAXPROCS", "PYTHON_CPU_COUNT"} {
-		if e.has(name) && e[name] == node[name] {
+		if e.has(name) && node.has(name) && e[name] == node[name] {
 			e.setDefault(name, strconv.Itoa(cpus))
 		}
 	}
 	const java, count = "JAVA_TOOL_OPTIONS", "-XX:ActiveProcessorCount="
-	if e.has(java) && e[java] == node[java] {
+	if e.has(java) && node.has(java) && e[java] == node[java] {
 		e.setDefault(java, strings.Replace(e[java], count+node["SLURM_CPUS_ON_NODE"], count+strconv.Itoa(cpus), 1))
 	}
 }

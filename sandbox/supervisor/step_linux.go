@@ -10,6 +10,7 @@ import (
 	"maps"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"syscall"
 
@@ -35,7 +36,8 @@ func readStep(pipe *os.File, words []string) (*step, environ, error) {
 	settings, settingsErr := readSettings()
 	supervisor, _, pidsErr := readPIDs()
 	node, nodeErr := procList(supervisor, "environ")
-	if err := cmp.Or(err, settingsErr, pidsErr, nodeErr); err != nil {
+	defaults, defaultsErr := readDefaults()
+	if err := cmp.Or(err, settingsErr, pidsErr, nodeErr, defaultsErr); err != nil {
 		return nil, nil, refusal{err}
 	}
 	s, err := parseStep(words, caller, settings.Devices)
@@ -56,6 +58,7 @@ func readStep(pipe *os.File, words []string) (*step, environ, error) {
 	s.grace = settings.Grace
 	s.stays = s.tasks > 1 || settings.SlurmRules && !s.given.has("pty") && !isTerminal(os.Stdin)
 	s.callersPath = caller["PATH"]
+	s.submitted = slices.DeleteFunc(slices.Collect(maps.Keys(parseEnviron(node))), defaults.has)
 	return s, s.environ(id, caller, parseEnviron(node)), nil
 }
 
@@ -64,6 +67,13 @@ func (s *step) environ(id int, caller, node environ) environ {
 	env := maps.Clone(caller)
 	list := cmp.Or(s.given["export"], env["SRUN_EXPORT_ENV"], env["SLURM_EXPORT_ENV"], "ALL")
 	env.export(list, node)
+	// What the submitter has exported is no default, even if it has the same value.
+	node = maps.Clone(node)
+	for _, name := range s.submitted {
+		if exports(list, name) {
+			delete(node, name)
+		}
+	}
 	hasOneTasksCPUs := env.has("SLURM_CPUS_PER_TASK") && number(node["SLURM_NTASKS"]) > 1
 	if s.tasks > 1 {
 		s.shareAmongTasks(env, node)

@@ -80,7 +80,8 @@ type step struct {
 	overlaps bool // it need not wait for CPUs
 	fillsJob bool // other steps wait for it
 
-	callersPath string // for a task without PATH
+	callersPath string   // for a task without PATH
+	submitted   []string // the names of the node's variables that the submitter has replaced
 
 	// These are for runTasks.
 	stays bool          // srun stays beside the tasks, and copies their output

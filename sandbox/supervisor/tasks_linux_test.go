@@ -120,3 +120,20 @@ func TestOutputOutlastsASlowReaderButNotALeftover(t *testing.T) {
 		t.Errorf("got %d of %d bytes", len(got), len(want))
 	}
 }
+
+func TestSubmittersThreadCountWins(t *testing.T) {
+	node := environ{"SLURM_CPUS_ON_NODE": "4", "SLURM_NTASKS": "4", "SLURM_CPUS_PER_TASK": "1", "OMP_NUM_THREADS": "4", "GOMAXPROCS": "4"}
+	for options, want := range map[string]string{
+		"-n1": "4 1", "-n1 -c2": "4 2", "-n2": "4 1", "-n1 -c1 --export=OMP_NUM_THREADS": "4 1", "-n1 -c1 --export=NONE": "1 1",
+	} {
+		s, err := parseStep(strings.Fields(options+" a"), node, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.submitted = []string{"OMP_NUM_THREADS"}
+		env := s.environ(0, node, node)
+		if got := env["OMP_NUM_THREADS"] + " " + env["GOMAXPROCS"]; got != want {
+			t.Errorf("%s gives %s, want %s", options, got, want)
+		}
+	}
+}
