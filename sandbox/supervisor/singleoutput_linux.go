@@ -1,7 +1,6 @@
 package supervisor
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -9,22 +8,13 @@ import (
 	"os"
 	"os/signal"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-const (
-	// pipeBytes is what a pipe holds, and atomicPipeBytes what it keeps in one piece.
-	pipeBytes, atomicPipeBytes = 64 << 10, 4 << 10
-	// maxLineBytes bounds an unfinished line, which takes the job's memory.
-	maxLineBytes = 256 << 10
-	// A write of less than progressBytes is not a full buffer, so its program wants it to be seen.
-	progressBytes, progressDelay = 1 << 10, time.Second
-	// handoverDelay is how long srun waits for remaining processes to close its task's output.
-	handoverDelay = 100 * time.Millisecond
-)
+// handoverDelay is how long srun waits for remaining processes to close its task's output.
+const handoverDelay = 100 * time.Millisecond
 
 // outputCopy carries one stream of a single task, or both if they go to the same place.
 type outputCopy struct {
@@ -56,10 +46,11 @@ func (s *step) protectOutputs(files *[3]*os.File) (copies outputCopies, err erro
 			_, _ = files[fd].Seek(0, io.SeekEnd) // a regular file can
 		}
 		c := &outputCopy{done: make(chan error, 1)}
-		c.lines = lineWriter{file: files[fd], toPipe: !info.Mode().IsRegular(), unbuffered: s.given.has("unbuffered")}
+		c.lines = lineWriter{file: files[fd], unbuffered: s.given.has("unbuffered"), single: true, showsProgress: true}
 		if c.ours, c.theirs, err = os.Pipe(); err != nil {
 			return nil, err
 		}
+		enlarge(c.ours)
 		files[fd], copies = c.theirs, append(copies, c)
 		if joined {
 			files[1] = c.theirs // one pipe keeps their order
@@ -83,7 +74,7 @@ func (s *step) needsCopy(fd int, file *os.File, info os.FileInfo) bool {
 // start follows the start of the task.
 func (copies outputCopies) start() {
 	for _, c := range copies {
-		if c.lines.toPipe {
+		if isPipe(c.lines.file) {
 			signal.Notify(make(chan os.Signal, 1), unix.SIGPIPE) // it is for the task, at its next write
 		}
 		c.theirs.Close()
@@ -94,8 +85,7 @@ func (copies outputCopies) start() {
 func (c *outputCopy) run() error {
 	defer c.ours.Close()
 	output := &taskOutput{pipe: c.ours}
-	_, err := io.CopyBuffer(&c.lines, output, make([]byte, pipeBytes))
-	err = cmp.Or(err, c.lines.close())
+	err := c.lines.copyFrom(output)
 	if errors.Is(err, unix.EPIPE) {
 		return nil
 	}
@@ -116,70 +106,4 @@ func (copies outputCopies) finish() (err error) {
 		err = cmp.Or(err, <-c.done)
 	}
 	return err
-}
-
-// lineWriter writes whole lines. It fails only once nobody reads, so that a full disk under a log kills no task.
-type lineWriter struct {
-	file               *os.File
-	toPipe, unbuffered bool
-
-	mu         sync.Mutex
-	held       []byte // an unfinished line
-	isProgress bool   // it came from a short write
-	timerRuns  bool
-	err        error // the first
-}
-
-func (w *lineWriter) Write(b []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	before := len(w.held)
-	w.held, w.isProgress = append(w.held, b...), len(b) < progressBytes
-	if end := bytes.LastIndexByte(b, '\n'); end >= 0 && !w.unbuffered {
-		w.flush(before + end + 1)
-	} else if w.unbuffered || len(w.held) > maxLineBytes {
-		w.flush(len(w.held))
-	}
-	w.awaitProgress()
-	if errors.Is(w.err, unix.EPIPE) {
-		return 0, w.err
-	}
-	return len(b), nil
-}
-
-func (w *lineWriter) awaitProgress() {
-	if len(w.held) > 0 && w.isProgress && !w.timerRuns {
-		w.timerRuns = true
-		time.AfterFunc(progressDelay, w.showProgress)
-	}
-}
-
-// showProgress writes an unfinished line, unless another step could continue it.
-func (w *lineWriter) showProgress() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.timerRuns = false
-	if tasks, _ := os.ReadDir(tasksDir); len(tasks) <= 1 && w.isProgress {
-		w.flush(len(w.held))
-	}
-	w.awaitProgress()
-}
-
-func (w *lineWriter) flush(size int) {
-	for rest := w.held[:size]; len(rest) > 0; {
-		part := len(rest)
-		if w.toPipe && part > atomicPipeBytes {
-			part = cmp.Or(bytes.LastIndexByte(rest[:atomicPipeBytes], '\n')+1, atomicPipeBytes)
-		}
-		_, err := w.file.Write(rest[:part])
-		w.err, rest = cmp.Or(w.err, err), rest[part:]
-	}
-	w.held = append(w.held[:0], w.held[size:]...)
-}
-
-func (w *lineWriter) close() error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.flush(len(w.held))
-	return w.err
 }

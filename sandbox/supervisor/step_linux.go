@@ -2,7 +2,6 @@ package supervisor
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -189,11 +188,6 @@ func copyLabelled(w io.Writer, r io.Reader, label string) error {
 		part, err := lines.ReadSlice('\n')
 		if len(part) > 0 {
 			out = append(out, part...)
-			if label == "" { // further whole lines share the write
-				more, _ := lines.Peek(lines.Buffered())
-				whole, _ := lines.Discard(bytes.LastIndexByte(more, '\n') + 1)
-				out = append(out, more[:whole]...)
-			}
 			if _, err := w.Write(out); err != nil {
 				return err
 			}

@@ -22,6 +22,7 @@ const inputChunkBytes, inputChunks = 32 << 10, 128
 type taskStreams struct {
 	files      [][3]*os.File // by rank
 	unbuffered bool          // output is copied without waiting for the end of its line
+	single     bool          // the step has one task
 
 	theirs  []*os.File // the tasks' ends of pipes
 	inputs  []*os.File // srun's ends
@@ -34,7 +35,7 @@ type taskStreams struct {
 
 // openTaskStreams opens every file before a task starts, so that none empties what another has written.
 func openTaskStreams(s *step, env environ) (*taskStreams, error) {
-	t := &taskStreams{unbuffered: s.given.has("unbuffered")}
+	t := &taskStreams{unbuffered: s.given.has("unbuffered"), single: s.tasks == 1}
 	for rank := range s.tasks {
 		patterns := s.streamsOf(rank, env)
 		files, err := patterns.open(s.rankEnviron(rank, env))
@@ -87,12 +88,15 @@ func (t *taskStreams) addOutput(file *os.File, label string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	if t.single {
+		enlarge(ours)
+	}
 	t.theirs, t.outputs = append(t.theirs, theirs), append(t.outputs, ours)
 	t.copies.Go(func() {
 		defer ours.Close()
 		var err error
-		if output := (&taskOutput{pipe: ours}); t.unbuffered && label == "" {
-			_, err = io.Copy(file, output)
+		if output := (&taskOutput{pipe: ours}); label == "" {
+			err = (&lineWriter{file: file, unbuffered: t.unbuffered, single: t.single}).copyFrom(output)
 		} else {
 			err = copyLabelled(file, output, label)
 		}

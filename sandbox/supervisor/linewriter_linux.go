@@ -1,0 +1,157 @@
+package supervisor
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// largePipeBytes is what a single task's pipe holds, so that a read gets a write of that size in one piece.
+	largePipeBytes = 256 << 10
+	// atomicPipeBytes is what any pipe keeps in one piece.
+	atomicPipeBytes = 4 << 10
+	// maxLineBytes bounds an unfinished line, which takes the job's memory.
+	maxLineBytes = 256 << 10
+	// A write of less than progressBytes is not a full buffer, so its program wants it to be seen.
+	progressBytes, progressDelay = 1 << 10, time.Second
+	// resumeDelay is how long a task has to continue a write that a full pipe may have interrupted.
+	resumeDelay = 200 * time.Millisecond
+)
+
+// lineWriter copies a task's output to a file that others write to. It writes text in whole lines, and binary data as it comes.
+// It fails only once nobody reads, so that a full disk under a log kills no task.
+type lineWriter struct {
+	file       *os.File
+	unbuffered bool
+	// single is for the only task of a step, whose writes stay whole. Several tasks may wait for each other, so none of them may keep the lock.
+	single        bool
+	showsProgress bool
+
+	toPipe    bool
+	fullBytes int // a read of this size may have found the task's pipe full
+
+	mu         sync.Mutex
+	lock       appendLock
+	keepUntil  time.Time // the lock, for the rest of an interrupted write
+	held       []byte    // an unfinished line
+	isProgress bool      // it came from a short write
+	isBinary   bool      // the stream has had a NUL byte
+	timerRuns  bool
+	err        error // the first
+}
+
+// copyFrom returns at the end of the output.
+func (w *lineWriter) copyFrom(output *taskOutput) error {
+	if w.single {
+		w.lock.open(w.file)
+	}
+	capacity := cmp.Or(pipeControl(output.pipe, unix.F_GETPIPE_SZ, 0), largePipeBytes)
+	// A pipe is full when all its pages are in use, and a third of their space can be empty.
+	w.fullBytes = capacity * 5 / 8
+	w.toPipe = isPipe(w.file)
+	_, err := io.CopyBuffer(w, output, make([]byte, capacity))
+	return cmp.Or(err, w.close())
+}
+
+func isPipe(file *os.File) bool {
+	info, err := file.Stat()
+	return err == nil && info.Mode().Type() == os.ModeNamedPipe
+}
+
+// enlarge leaves a pipe as it is if the user's pipes have used up the kernel's allowance.
+func enlarge(pipe *os.File) { pipeControl(pipe, unix.F_SETPIPE_SZ, largePipeBytes) }
+
+// pipeControl is fcntl, and returns 0 if that fails. It avoids Fd, which could disable the pipe's deadlines.
+func pipeControl(pipe *os.File, command, argument int) (result int) {
+	if raw, err := pipe.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { result, _ = unix.FcntlInt(fd, command, argument) })
+	}
+	return max(result, 0)
+}
+
+// Write takes all that one read has found in the pipe. Unless the pipe was full, that ends with one of the task's writes.
+func (w *lineWriter) Write(b []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	before := len(w.held)
+	w.held, w.isProgress = append(w.held, b...), len(b) < progressBytes
+	w.isBinary = w.isBinary || bytes.IndexByte(b, 0) >= 0
+	switch end := bytes.LastIndexByte(b, '\n'); {
+	case w.unbuffered || w.isBinary:
+		w.flush(len(w.held))
+	case end >= 0:
+		w.flush(before + end + 1)
+	case len(w.held) > maxLineBytes:
+		w.flush(len(w.held))
+	}
+	if len(b) >= w.fullBytes && w.lock.held {
+		w.awaitRest()
+	} else {
+		w.lock.release()
+	}
+	w.awaitProgress()
+	if errors.Is(w.err, unix.EPIPE) {
+		return 0, w.err
+	}
+	return len(b), nil
+}
+
+// awaitRest keeps the other steps out of the file until the next read, or for resumeDelay.
+func (w *lineWriter) awaitRest() {
+	w.keepUntil = time.Now().Add(resumeDelay)
+	time.AfterFunc(resumeDelay, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if !time.Now().Before(w.keepUntil) {
+			w.lock.release()
+		}
+	})
+}
+
+func (w *lineWriter) awaitProgress() {
+	if w.showsProgress && len(w.held) > 0 && w.isProgress && !w.timerRuns {
+		w.timerRuns = true
+		time.AfterFunc(progressDelay, w.showProgress)
+	}
+}
+
+// showProgress writes an unfinished line, unless another step could continue it.
+func (w *lineWriter) showProgress() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.timerRuns = false
+	if tasks, _ := os.ReadDir(tasksDir); len(tasks) <= 1 && w.isProgress {
+		w.flush(len(w.held))
+		w.lock.release()
+	}
+	w.awaitProgress()
+}
+
+// flush leaves the lock to its caller.
+func (w *lineWriter) flush(size int) {
+	for rest := w.held[:size]; len(rest) > 0; {
+		w.lock.acquire()
+		part := len(rest)
+		if w.toPipe && !w.isBinary && part > atomicPipeBytes {
+			part = cmp.Or(bytes.LastIndexByte(rest[:atomicPipeBytes], '\n')+1, atomicPipeBytes)
+		}
+		_, err := w.file.Write(rest[:part])
+		w.err, rest = cmp.Or(w.err, err), rest[part:]
+	}
+	w.held = append(w.held[:0], w.held[size:]...)
+}
+
+func (w *lineWriter) close() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.flush(len(w.held))
+	w.lock.close()
+	return w.err
+}
