@@ -31,6 +31,8 @@ type User struct {
 	RequireMFA bool        `cbor:"15,keyasint,omitempty"` // whatever their roles
 
 	HostAccount *HostAccount `cbor:"490,keyasint,omitempty"` // from HostAccountLevel
+	// ExtraHostGroups are the groups of HostAccount that the host did not give it when it was bound, from ExtraGroupsLevel.
+	ExtraHostGroups []uint32 `cbor:"491,keyasint,omitempty"`
 
 	// SignOuts counts how often an admin has signed the user out, from JobSocketLevel. Unlike
 	// Epoch, it stays when the user changes a password.
@@ -95,6 +97,9 @@ func (c *PutUser) validate() error {
 }
 
 func (c *PutUser) featureLevel() uint32 {
+	if len(c.User.ExtraHostGroups) > 0 {
+		return ExtraGroupsLevel
+	}
 	if c.User.SignOuts > 0 {
 		return JobSocketLevel
 	}

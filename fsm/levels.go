@@ -299,3 +299,6 @@ const (
 )
 
 // Level 13, which no release has shipped.
+
+// ExtraGroupsLevel is the feature level of User.ExtraHostGroups.
+const ExtraGroupsLevel = 13

@@ -10,7 +10,9 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/framework/statetest"
 	"holdfast/node/internal/lib/outcome"
+	"holdfast/node/internal/security/keyring"
 	"holdfast/sandbox"
 )
 
@@ -105,5 +107,26 @@ func TestFindingEndsWhenTheHostForgetsTheAccount(t *testing.T) {
 	b.check(t.Context())
 	if len(b.stale) > 0 {
 		t.Errorf("it still names %q", b.stale)
+	}
+}
+
+func TestGroupThatAnAdminAddedIsNotStale(t *testing.T) {
+	account := &fsm.HostAccount{Name: "ada", UID: 4001, Group: fsm.HostGroup{ID: 4001}, Groups: []fsm.HostGroup{{ID: 4100}}}
+	for atBinding, warns := range map[string]bool{"echo 4001": false, "echo 4001 4100": true, "exit 1": true} {
+		useDirectory(t, atBinding)
+		state, key := statetest.New(t), keyring.NewKey()
+		state.Must(fsm.CmdRotateKey, key)
+		user := fsm.User{Name: "ada", Revision: "1", Credentials: fsm.Sealed{KeyID: key.ID}, HostAccount: account}
+		user.ExtraHostGroups = NotGiven(t.Context(), account)
+		state.Must(fsm.CmdPutUser, fsm.PutUser{User: user})
+		s := &Service{host: state.Host(), watched: map[string]*binding{}}
+		useDirectory(t, "echo 4001")
+		if err := s.compare(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		fromWorker := outcome.Failure{Code: Stale.Code, Subject: "user:ada in group 4100"}
+		if got := s.host.Outcomes.Failures(); (len(got) > 0) != warns || Corrected(s.host, fromWorker) == warns {
+			t.Errorf("bound while the host said %q: a server reports %v, and drops a worker's report: %v", atBinding, got, Corrected(s.host, fromWorker))
+		}
 	}
 }

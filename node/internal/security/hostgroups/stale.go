@@ -88,6 +88,9 @@ func (s *Service) compare(ctx context.Context) error {
 	for _, b := range all {
 		stale = append(stale, b.stale...)
 	}
+	if !s.host.WorkerOnly() {
+		stale = slices.DeleteFunc(stale, func(subject string) bool { return !isExpected(s.host, subject) })
+	}
 	s.host.Outcomes.Retain(Stale, stale...)
 	for _, subject := range stale {
 		s.host.Outcomes.Report(Stale, subject, errStale)
@@ -127,12 +130,33 @@ func usableAccount(h *feature.Host, principal string) *fsm.HostAccount {
 	return u.HostAccount
 }
 
-// Corrected reports whether a worker's failure is about a group that is no longer bound, which only servers know.
-func Corrected(h *feature.Host, f outcome.Failure) bool {
-	if f.Code != Stale.Code {
+// NotGiven returns the groups of an account that this host does not give it, or none if the host does not say.
+func NotGiven(ctx context.Context, account *fsm.HostAccount) (ids []uint32) {
+	given, err := groupsOf(ctx, account.Name, account.UID)
+	if err != nil {
+		return nil
+	}
+	for _, g := range account.AllGroups() {
+		if !given[g.ID] {
+			ids = append(ids, g.ID)
+		}
+	}
+	return ids
+}
+
+// isExpected reports whether hosts should give the group of a subject: it is bound, and not as an admin's addition. Only servers know that.
+func isExpected(h *feature.Host, subject string) bool {
+	principal, _, _ := strings.Cut(subject, " in group ")
+	u, _ := fsm.Users.Get(h.State, strings.TrimPrefix(principal, "user:"))
+	if u.Disabled || u.HostAccount == nil {
 		return false
 	}
-	principal, _, _ := strings.Cut(f.Subject, " in group ")
-	account := usableAccount(h, principal)
-	return account == nil || !slices.ContainsFunc(account.AllGroups(), func(g fsm.HostGroup) bool { return subjectOf(principal, g) == f.Subject })
+	return slices.ContainsFunc(u.HostAccount.AllGroups(), func(g fsm.HostGroup) bool {
+		return subjectOf(principal, g) == subject && !slices.Contains(u.ExtraHostGroups, g.ID)
+	})
+}
+
+// Corrected reports whether a worker's failure is about a group that its host need not give.
+func Corrected(h *feature.Host, f outcome.Failure) bool {
+	return f.Code == Stale.Code && !isExpected(h, f.Subject)
 }

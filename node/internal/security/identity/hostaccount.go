@@ -1,10 +1,13 @@
 package identity
 
 import (
+	"context"
+
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
+	"holdfast/node/internal/security/hostgroups"
 )
 
 // BindHostAccount is the action of giving a user a host account, or taking it away.
@@ -12,7 +15,7 @@ const BindHostAccount = "bind-host-account"
 
 // applyHostAccount is the part of apply for a user's host account. Whoever can change how
 // that user signs in could use the account, so that needs the same action as binding it.
-func (s *Service) applyHostAccount(c *pipeline.Caller, a *account, req client.UserUpdate, changesSignIn bool) error {
+func (s *Service) applyHostAccount(ctx context.Context, c *pipeline.Caller, a *account, req client.UserUpdate, changesSignIn bool) error {
 	rebinds := req.HostAccount != nil || req.RemoveHostAccount
 	takesOver := changesSignIn && a.HostAccount != nil && a.Principal() != c.Principal
 	if !rebinds && !takesOver {
@@ -23,7 +26,7 @@ func (s *Service) applyHostAccount(c *pipeline.Caller, a *account, req client.Us
 	}
 	if req.HostAccount == nil {
 		if req.RemoveHostAccount {
-			a.HostAccount = nil
+			a.HostAccount, a.ExtraHostGroups = nil, nil
 		}
 		return nil
 	}
@@ -36,6 +39,9 @@ func (s *Service) applyHostAccount(c *pipeline.Caller, a *account, req client.Us
 	a.HostAccount = StoredHostAccount(req.HostAccount)
 	if err := a.HostAccount.Validate(); err != nil {
 		return invalid("invalid host account: %v", err)
+	}
+	if s.host.State.RequireLevel(fsm.ExtraGroupsLevel, "").Code == fsm.OK {
+		a.ExtraHostGroups = hostgroups.NotGiven(ctx, a.HostAccount)
 	}
 	if len(a.HostAccount.Groups) > fsm.MaxHostGroups {
 		return s.host.State.RequireLevel(fsm.ManyGroupsLevel, "a host account with more than 32 groups").Err()

@@ -36,7 +36,7 @@ func (s *Service) Invite(ctx context.Context, c *pipeline.Caller, req client.Inv
 			return out, err
 		}
 		a.Revision, a.CreatedAt = old.Revision, old.CreatedAt
-		a.HostAccount = old.HostAccount
+		a.HostAccount, a.ExtraHostGroups = old.HostAccount, old.ExtraHostGroups
 	}
 	if err := s.apply(ctx, c, a, client.UserUpdate{Role: &req.Role, Groups: &req.Groups, RequireMFA: new(!req.OptionalMFA)}); err != nil {
 		return out, err

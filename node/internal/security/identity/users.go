@@ -210,7 +210,7 @@ func (s *Service) apply(ctx context.Context, c *pipeline.Caller, a *account, req
 			return err
 		}
 	}
-	if err := s.applyHostAccount(c, a, req, changesSignIn); err != nil {
+	if err := s.applyHostAccount(ctx, c, a, req, changesSignIn); err != nil {
 		return err
 	}
 	if a.Provider != "" && (req.Role != nil || req.Groups != nil || req.Password != nil) {
