@@ -86,12 +86,23 @@ func TestHostAccount(t *testing.T) {
 	t.Parallel()
 	lab := startAccountLab(t)
 	t.Run("runs as its owner", lab.testRuns)
+	t.Run("knows its colleagues' names", lab.testNames)
 	t.Run("waits for a node", lab.testPlacement)
 	t.Run("is closed to others", lab.testOthers)
 	t.Run("guards distant inputs", lab.testDistantInputs)
 	t.Run("is closed to an owner who has lost it", lab.testLostAccess)
 	t.Run("preempts nothing for a leaver", lab.testLeaverPreemptsNothing)
 	t.Run("follows its binding", lab.testChanges)
+}
+
+func (lab *accountLab) testNames(t *testing.T) {
+	lab.user(t, "grace", "submitter")
+	account := client.HostAccount{Name: "grace", UID: 4077, GID: 4077, Groups: []client.HostGroup{{Name: "optics", ID: 4177}}, Home: "/home/grace"}
+	lab.update(t, "grace", client.UserUpdate{HostAccount: &account})
+	secretOK(t, os.WriteFile(lab.project+"/hers", nil, 0o644))
+	secretOK(t, os.Chown(lab.project+"/hers", 4077, 4177))
+	spec := lab.spec(`echo $(stat -c '%U %G' /lab/hers) ~grace $(getent group 4077)`)
+	lab.wantOutput(t, accessMust(lab.ada.Submit(t.Context(), spec))(t).ID, "grace optics /home/grace 4077:x:4077:\n")
 }
 
 func (lab *accountLab) testRuns(t *testing.T) {

@@ -33,6 +33,7 @@ var confirming = outcome.Define(outcome.Activity{
 type Service struct {
 	host    *feature.Host
 	lookups singleflight.Group
+	names   nameCache
 
 	mu      sync.Mutex
 	watched map[string]*binding // by principal
@@ -54,6 +55,7 @@ func Hook(ctx context.Context, a *attempt.Attempt) error {
 		return nil
 	}
 	s, principal := Feature.Of(a.Host), a.Spec.RunAs.Principal
+	s.names.addTo(ctx, account, a.Host.Now())
 	if !a.Host.CheckAccountGroups {
 		if a.Host.WorkerOnly() {
 			s.watch(principal, &a.Spec.RunAs.Account)

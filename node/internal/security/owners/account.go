@@ -32,6 +32,38 @@ func (r *Rights) lacksAccount(owner, namespace string, as *fsm.RunAs) string {
 type accountVerdict struct {
 	Refusal string          `cbor:"1,keyasint,omitempty"`
 	Groups  []fsm.HostGroup `cbor:"2,keyasint,omitempty"` // the supplementary ones
+
+	// The names of all bound accounts, which a host may not know or not list.
+	OtherUsers  []otherUser     `cbor:"3,keyasint,omitempty"`
+	OtherGroups []fsm.HostGroup `cbor:"4,keyasint,omitempty"`
+}
+
+type otherUser struct {
+	Name string `cbor:"1,keyasint,omitempty"`
+	UID  uint32 `cbor:"2,keyasint,omitempty"`
+	GID  uint32 `cbor:"3,keyasint,omitempty"`
+	Home string `cbor:"4,keyasint,omitempty"`
+}
+
+// maxBoundNames is about as many users, and groups, as a sandbox can name. With the longest names and homes they still fit in a response.
+const maxBoundNames = 4000
+
+// addBoundNames includes the accounts of disabled users, whose files remain.
+func (v *accountVerdict) addBoundNames(r fsm.Reader) {
+	listed := map[fsm.HostGroup]bool{}
+	for u := range fsm.Users.Scan(r, "", "") {
+		a := u.HostAccount
+		if a == nil || len(v.OtherUsers) == maxBoundNames {
+			continue
+		}
+		v.OtherUsers = append(v.OtherUsers, otherUser{a.Name, a.UID, a.Group.ID, a.Home})
+		for _, g := range a.AllGroups() {
+			if !listed[g] && len(listed) < maxBoundNames {
+				listed[g] = true
+				v.OtherGroups = append(v.OtherGroups, g)
+			}
+		}
+	}
 }
 
 // judgeAccount gives a task the groups that it was admitted with and that its owner still has.
@@ -55,7 +87,9 @@ var askAccount = attempt.DefineMethod("host-account", func(_ context.Context, h 
 	verdict := judgeAccount(h, task)
 	if verdict.Refusal != "" {
 		reportWaiting(h, task, verdict.Refusal)
+		return verdict, nil
 	}
+	verdict.addBoundNames(h.State.View())
 	return verdict, nil
 })
 
@@ -75,6 +109,12 @@ var AccountHook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) err
 	account := &sandbox.HostAccount{Name: as.Account.Name, UID: as.Account.UID, Home: as.Account.Home}
 	for _, g := range append([]fsm.HostGroup{as.Account.Group}, verdict.Groups...) {
 		account.Groups = append(account.Groups, sandbox.Group(g))
+	}
+	for _, u := range verdict.OtherUsers {
+		account.OtherUsers = append(account.OtherUsers, sandbox.NamedUser(u))
+	}
+	for _, g := range verdict.OtherGroups {
+		account.OtherGroups = append(account.OtherGroups, sandbox.Group(g))
 	}
 	account.Hidden = append([]string{path.Join(account.Home, signInDir)}, as.Hide...)
 	a.Sandbox.Account = account
