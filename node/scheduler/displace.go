@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"slices"
+	"time"
 
 	"holdfast/fsm"
 )
@@ -11,7 +12,11 @@ import (
 // until its node has stopped it. Nothing is stored, and that node has the last word.
 //
 // A stopped workspace may be used again at any moment. So it keeps its place if it has no other,
-// unless the task could not run beside it even alone.
+// unless the task could not run beside it even alone. Even then it keeps it while it is in use,
+// for as long as a task waits for a fragile one.
+
+// inUseFor is the longest pause of a workspace that is in use, as while an agent thinks.
+const inUseFor = 5 * time.Minute
 
 // freeing returns a view with some more free memory.
 func freeing(view fsm.WorkerView, bytes int64) *fsm.WorkerView {
@@ -37,8 +42,18 @@ func (p *planner) hasOtherPlace(o *occupant, own *worker) bool {
 	return false
 }
 
+// givesUpLastPlace reports whether a workspace stops for a task that needs its whole node, although it has no other.
+func (p *planner) givesUpLastPlace(o *occupant, task fsm.TaskID) bool {
+	return o.unusedFor >= inUseFor || p.now >= p.waitEnds(task, 0, fragileWait)
+}
+
+// yieldsTo reports whether a workspace would stop for a task. canWait says that the task fits beside the worker's workspaces.
+func (p *planner) yieldsTo(task fsm.TaskID, canWait bool, o *occupant, w *worker) bool {
+	return o.yields && (!canWait && p.givesUpLastPlace(o, task) || p.hasOtherPlace(o, w))
+}
+
 // toDisplace returns the cheapest workspaces without which a task fits, or none.
-func (p *planner) toDisplace(w *worker, shape *fsm.Shape) (tasks []fsm.TaskID, highestCost uint8) {
+func (p *planner) toDisplace(w *worker, task fsm.TaskID, shape *fsm.Shape) (tasks []fsm.TaskID, highestCost uint8) {
 	if w.occupants.yielding == 0 || w.HasRoom(shape) || !freeing(w.WorkerView, w.occupants.yielding).HasRoom(shape) {
 		return nil, 0
 	}
@@ -46,7 +61,7 @@ func (p *planner) toDisplace(w *worker, shape *fsm.Shape) (tasks []fsm.TaskID, h
 	canWait := w.fitsBesideWorkspaces(shape)
 	for i := range w.occupants.all {
 		o := &w.occupants.all[i].occupant
-		if !o.yields || canWait && !p.hasOtherPlace(o, w) {
+		if !p.yieldsTo(task, canWait, o, w) {
 			continue
 		}
 		view.FreeMemoryBytes += o.reserved
@@ -68,7 +83,7 @@ func (p *planner) pickDisplacing(class *pending, among []int) choice {
 		if isFull {
 			continue
 		}
-		tasks, stopCost := p.toDisplace(w, class.shape)
+		tasks, stopCost := p.toDisplace(w, class.tasks[0].ID, class.shape)
 		if len(tasks) == 0 || p.avoidedBy(class.tasks[0].ID)[w.ID] {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"time"
 
 	"holdfast/fsm"
 )
@@ -16,6 +17,7 @@ type occupant struct {
 	reserved, held, limit  int64 // bytes of memory
 	fixed, fragile, yields bool
 	stopCost               uint8
+	unusedFor              time.Duration
 }
 
 // newOccupant describes a workspace of which its node has said nothing yet.
@@ -29,6 +31,7 @@ func (r Resident) occupant() occupant {
 	if r.MeasuredAt != 0 {
 		o.measuredAt, o.held = r.MeasuredAt, max(o.reserved, r.Measured.MemoryBytes)
 		o.fixed, o.fragile, o.yields, o.stopCost = r.Fixed, r.Fragile, r.Yields, r.StopCost
+		o.unusedFor = r.UnusedFor
 	}
 	return o
 }
@@ -78,14 +81,14 @@ func occupancyOf(all []taskUse) occupancy {
 }
 
 // reservedBefore returns reserved and yielding for the workspaces that started before a time.
-func (o *occupancy) reservedBefore(cutoff int64) (reserved, yielding int64) {
+func (o *occupancy) reservedBefore(cutoff int64, yields func(*occupant) bool) (reserved, yielding int64) {
 	for i := range o.all {
 		t := &o.all[i]
 		if t.startedAt >= cutoff {
 			continue
 		}
 		reserved += t.reserved
-		if t.yields {
+		if yields(&t.occupant) {
 			yielding += t.reserved
 		}
 	}

@@ -175,10 +175,8 @@ func (p *planner) willFit(w *waiter, at int) bool {
 	}
 	later, _ := p.attemptsOn(on, w.viewpoint).before(p.cutoff(w), p.now)
 	if takesFromWorkspaces(w.shape) && on.occupants.reserved > 0 {
-		reserved, yielding := on.occupants.reservedBefore(p.cutoff(w))
-		if on.fitsBesideWorkspaces(w.shape) {
-			yielding = 0 // they may keep their place
-		}
+		canWait := on.fitsBesideWorkspaces(w.shape) // they may keep their place
+		reserved, yielding := on.occupants.reservedBefore(p.cutoff(w), func(o *occupant) bool { return !canWait && p.yieldsTo(w.task, false, o, on) })
 		unsafe := w.deferred && on.endangers(w.shape, later.FreeMemoryBytes+reserved)
 		return !unsafe && freeing(*later, yielding).HasRoom(w.shape)
 	}

@@ -136,7 +136,7 @@ type options struct {
 	user, namespace, zone, unit, input        string
 	priority                                  uint8
 	retries, batch                            uint32
-	duration, backoff, queueTimeout           time.Duration
+	duration, backoff, queueTimeout, unused   time.Duration
 	preemptible, workspace, spread, ephemeral bool
 	borrow, reclaim, defaultReserve, pack     bool
 	fragile, idle, sleeps, once, silent       bool // see measure
@@ -163,6 +163,7 @@ func (s *transcript) parse(args []string) (o options, rest []string) {
 	f.Uint32Var(&o.retries, "retry", 0, "")
 	f.DurationVar(&o.duration, "for", 0, "")
 	f.DurationVar(&o.queueTimeout, "queue-timeout", 0, "")
+	f.DurationVar(&o.unused, "unused", time.Hour, "")
 	f.DurationVar(&o.backoff, "backoff", time.Second, "")
 	for name, value := range map[string]*bool{
 		"preemptible": &o.preemptible, "workspace": &o.workspace, "spread": &o.spread, "ephemeral": &o.ephemeral,
@@ -265,7 +266,7 @@ func (s *transcript) measure(task *run, o options) {
 	view, _ := s.state.Task(task.id)
 	r := scheduler.Resident{
 		Task: view, Measured: scheduler.Use{CPUMillis: int64(1000 * o.cpus), MemoryBytes: o.memoryMiB << 20},
-		MeasuredAt: math.MaxInt64, Fixed: !o.sleeps, Fragile: o.fragile, Yields: o.idle || o.sleeps,
+		MeasuredAt: math.MaxInt64, Fixed: !o.sleeps, Fragile: o.fragile, Yields: o.idle || o.sleeps, UnusedFor: o.unused,
 	}
 	if o.once {
 		r.MeasuredAt = time.Now().UnixNano()

@@ -32,10 +32,11 @@ type Resident struct {
 
 	// MeasuredAt is when its node was asked, in Unix ns. If it is zero, the fields below are unknown.
 	MeasuredAt int64
-	Fixed      bool  // it cannot sleep
-	Fragile    bool  // a stop would cost it its processes
-	Yields     bool  // its node would stop it for a task: see Loop.Displaced
-	StopCost   uint8 // the lowest yields first
+	Fixed      bool          // it cannot sleep
+	Fragile    bool          // a stop would cost it its processes
+	Yields     bool          // its node would stop it for a task: see Loop.Displaced
+	StopCost   uint8         // the lowest yields first
+	UnusedFor  time.Duration // whether or not it can sleep
 }
 
 // unreserved returns what a workspace counts for beyond its reservation.

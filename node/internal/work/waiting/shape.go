@@ -39,7 +39,7 @@ func ForShape(state *fsm.State, shape *fsm.Shape) *client.WaitReason {
 	case fitsNow:
 		code = client.WaitTurn
 	case lacksWhatWorkspacesReserve(state, view, shape):
-		return reason(code, "", "%s; workspaces have the rest, and make way only if they can sleep, or have no processes, temporary files or unread results; unless it needs the whole node, another must also have memory for them", explainWait(view, state.Nodes(), shape))
+		return reason(code, "", "%s; workspaces have the rest, and make way only if they can sleep, or have no processes, temporary files or unread results; one that has no other node makes way only for a task that needs the whole node, after 5 minutes without use, or once that task has waited 10 minutes or half of its queue timeout", explainWait(view, state.Nodes(), shape))
 	case behindWorkspaces(state, view, shape):
 		return reason(code, "", "%s; it does not fit beside the workspaces there: ask for less, or have them stopped", explainWait(view, state.Nodes(), shape))
 	case shape.IsWorkspace():

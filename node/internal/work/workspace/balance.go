@@ -54,7 +54,7 @@ func (s *Service) localUse() map[fsm.TaskID]control.Use {
 		fragile := w.Fragile(now)
 		uses[in.Key.Task] = control.Use{
 			CPUMillis: int64(in.cpuMillis), MemoryBytes: max(w.Bytes, current[in]), IdleFor: in.movableFor(now), Fixed: !w.CanKeepMemory,
-			Fragile: fragile, Yields: !fragile && w.Resumable, StopCost: w.DisplacementCost(),
+			Fragile: fragile, Yields: !fragile && w.Resumable, StopCost: w.DisplacementCost(), UnusedFor: w.UnusedFor(now),
 		}
 	}
 	return uses

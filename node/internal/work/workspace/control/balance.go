@@ -23,9 +23,10 @@ type Use struct {
 	Fixed       bool          `cbor:"71,keyasint,omitempty"` // it cannot sleep
 
 	// These are as in scheduler.Resident. A node of an earlier release sets none.
-	Fragile  bool  `cbor:"580,keyasint,omitempty"`
-	Yields   bool  `cbor:"581,keyasint,omitempty"`
-	StopCost uint8 `cbor:"582,keyasint,omitempty"`
+	Fragile   bool          `cbor:"580,keyasint,omitempty"`
+	Yields    bool          `cbor:"581,keyasint,omitempty"`
+	StopCost  uint8         `cbor:"582,keyasint,omitempty"`
+	UnusedFor time.Duration `cbor:"583,keyasint,omitempty"`
 }
 
 // believed bounds a report by twice the workspace's limits, which leaves space for gVisor.
@@ -43,7 +44,7 @@ func ResidentsOf(records []fsm.WorkspaceRecord, uses map[fsm.TaskID]Use, askedAt
 		u, reported := uses[w.Task]
 		r := scheduler.Resident{
 			Task: w.Run, Measured: u.believed(w.Run.Shape), IdleFor: u.IdleFor,
-			Fixed: u.Fixed, Fragile: u.Fragile, Yields: u.Yields, StopCost: u.StopCost,
+			Fixed: u.Fixed, Fragile: u.Fragile, Yields: u.Yields, StopCost: u.StopCost, UnusedFor: u.UnusedFor,
 		}
 		if reported {
 			r.MeasuredAt = askedAt

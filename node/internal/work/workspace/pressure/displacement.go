@@ -31,6 +31,17 @@ func (w Workspace) Fragile(now time.Time) bool {
 	return !w.CanKeepMemory && !w.holdsOnlyFiles(now)
 }
 
+// UnusedFor returns for how long nobody has used a running workspace. A start counts as a use, unless the leader has resumed it.
+func (w Workspace) UnusedFor(now time.Time) time.Duration {
+	switch {
+	case w.Sessions > 0 || w.Work == InCall:
+		return 0
+	case w.Resumed:
+		return now.Sub(w.UsedAt)
+	}
+	return min(now.Sub(w.UsedAt), now.Sub(w.Since))
+}
+
 // DisplacementCost orders the workspaces that are not fragile.
 func (w Workspace) DisplacementCost() uint8 {
 	if w.Closed() {

@@ -59,3 +59,22 @@ func TestReservationEvictsThoseThatLoseNothingFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatCountsAsUse(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Workspace)
+		want   time.Duration
+	}{
+		"nothing":   {func(*Workspace) {}, time.Minute},
+		"a session": {func(w *Workspace) { w.Sessions = 1 }, 0},
+		"a call":    {func(w *Workspace) { w.Work = InCall }, 0},
+		"a start":   {func(w *Workspace) { w.Since = now.Add(-time.Second) }, time.Second},
+		"a resume":  {func(w *Workspace) { w.Since, w.Resumed = now, true }, time.Minute},
+	} {
+		w := Workspace{UsedAt: now.Add(-time.Minute), Since: now.Add(-time.Hour)}
+		c.change(&w)
+		if got := w.UnusedFor(now); got != c.want {
+			t.Errorf("after %s: %s, want %s", name, got, c.want)
+		}
+	}
+}
