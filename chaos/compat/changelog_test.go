@@ -66,10 +66,12 @@ func unguarded(changelog string, scripts []script) (problems []string) {
 
 // lateEntries were missing from the notes of their releases. They describe no new change.
 var lateEntries = []entry{
-	{"0.11.0", "Before you upgrade", "Check the results of earlier releases' tasks that shared a directory, or seeded random numbers with their process ID. " +
-		"Every command was process 2, so such tasks may have mixed their temporary files or drawn the same numbers."},
-	{"0.11.0", "Before you upgrade", "A workspace of a revoked key waits at its next start if one of its secrets has been replaced since it was created. " +
-		"That start may be the upgrade of its node. `holdfast user leftovers` then lists it: transfer it, or stop it."},
+	{"0.12.0", "Before you upgrade", "Check files that several steps of a Slurm job appended to. " +
+		"In this release `srun` can mix their binary data or records of over 64 KiB, and the job still succeeds. The next release repairs that."},
+	{"0.12.0", "Before you upgrade", "Read the conflicts with 0.11.0 if you run Slurm jobs or MCP sweeps. Each names the way to the earlier result."},
+	{"0.12.0", "Before you upgrade", "A monitor that runs `cluster status --check` gets the new warnings `workspace_blocked`, `jobs_restarted` and `host_groups_stale`."},
+	{"0.12.0", "Before you upgrade", "A dead node's Slurm jobs move after five minutes, and `nodes remove` refuses until then. " +
+		"If the node is switched off, run `holdfast nodes declare-dead` first."},
 }
 
 // rewrittenEntries returns what a changelog says of released versions, but did not say at the newest release.
