@@ -34,8 +34,26 @@ type step struct {
 // run the garbage collector's write barrier, and the child of a raw fork has no
 // garbage collector to talk to.
 type image struct {
-	// The script. A child reads it and leaves it alone, so that all of them
-	// share its pages.
+	scriptMemory
+	_ [(stackAlign - unsafe.Sizeof(scriptMemory{})%stackAlign) % stackAlign]byte
+	initMemory
+	_ [(stackAlign - unsafe.Sizeof(initMemory{})%stackAlign) % stackAlign]byte
+	commandMemory
+}
+
+// stackAlign is what arm64 demands of the stack pointer, in bytes. A real processor kills a
+// process that violates it, but QEMU does not. An image begins at a page boundary.
+const stackAlign = 16
+
+// These do not compile unless both ends of each stack are aligned.
+var (
+	_ [0]struct{} = [unsafe.Offsetof(image{}.initStack) % stackAlign]struct{}{}
+	_ [0]struct{} = [unsafe.Offsetof(image{}.stack) % stackAlign]struct{}{}
+	_ [0]struct{} = [stackSize % stackAlign]struct{}{}
+)
+
+// scriptMemory is only read by a child, so all children share its pages.
+type scriptMemory struct {
 	then   uintptr // what follows the steps
 	nsteps uintptr
 	steps  [maxSteps]step
@@ -43,9 +61,11 @@ type image struct {
 	data   [dataSize]byte
 
 	clone cloneArgs
+}
 
-	// What follows is written by the init.
-	initStack [stackSize]byte
+// initMemory is written by the init.
+type initMemory struct {
+	initStack [stackSize]byte // first, where it is aligned
 	tls       [2 * tlsOffset]byte
 	regs      [numRegs]uintptr
 	pidfd     int32    // also by clone3 in the launcher
@@ -58,11 +78,13 @@ type image struct {
 	tmp       unix.Statfs_t
 	signals   uint64
 	polls     [2]unix.PollFd
+}
 
-	// What follows is written by the command's process, which shares the init's
-	// memory until it executes the command.
-	stack   [stackSize]byte
-	failure [2]int32 // stage and errno
+// commandMemory is written by the command's process, which shares the init's
+// memory until it executes the command.
+type commandMemory struct {
+	stack   [stackSize]byte // first, where it is aligned
+	failure [2]int32        // stage and errno
 	cands   [maxCandidates + 1]uintptr
 	argv    [maxCommand + 1]uintptr
 	envv    [maxEnv + 1]uintptr
