@@ -26,23 +26,42 @@ var setupCalls = []int{
 // of the filter, which is short: the kernel translates each filter that is
 // installed, and for the whole one that took a twentieth of a sandbox's time.
 func (l *launcher) filterCalls() error {
-	policy, err := seccomp.Task()
+	first, rest, err := splitPolicy()
 	if err != nil {
 		return err
 	}
-	first, rest := seccomp.Split(policy, slices.Concat(setupCalls, chmodCalls, setxattrCalls, memoryPolicyCalls, []int{unix.SYS_CLONE})...)
+	if l.filters, err = compileFilters(rest); err != nil {
+		return err
+	}
+	return installFilter(first)
+}
+
+// splitPolicy returns the launcher's part of the tasks' policy, and the rest.
+func splitPolicy() (first, rest seccomp.Policy, err error) {
+	policy, err := seccomp.Task()
+	if err != nil {
+		return first, rest, err
+	}
+	first, rest = seccomp.Split(policy, slices.Concat(setupCalls, chmodCalls, setxattrCalls, memoryPolicyCalls, []int{unix.SYS_CLONE})...)
 	first, rest = seccomp.DeferRouteSockets(first, rest)
-	l.filters = map[filterKind][]unix.SockFilter{}
+	return first, rest, nil
+}
+
+// compileFilters returns the rest of the filter for each kind of sandbox.
+func compileFilters(rest seccomp.Policy) (map[filterKind][]unix.SockFilter, error) {
+	filters := map[filterKind][]unix.SockFilter{}
 	for _, kind := range []filterKind{{}, {setgidDirs: true}, {setgidDirs: true, containers: true}, {writable: true}, {writable: true, setgidDirs: true}, {writable: true, setuid: true}} {
 		for _, kind.supervised = range []bool{false, true} {
 			for _, kind.gpu = range []bool{false, true} {
-				if l.filters[kind], err = seccomp.Compile(kind.adjust(rest)); err != nil {
-					return err
+				filter, err := seccomp.Compile(kind.adjust(rest))
+				if err != nil {
+					return nil, err
 				}
+				filters[kind] = filter
 			}
 		}
 	}
-	return installFilter(first)
+	return filters, nil
 }
 
 // filterKind selects the rest of the filter.

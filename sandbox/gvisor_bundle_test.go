@@ -1,0 +1,40 @@
+package sandbox
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"holdfast/sandbox/internal/golden"
+)
+
+// A memory image can be restored only with the mounts that it was made with.
+func TestGoldenGVisorConfig(t *testing.T) {
+	usual := hasSharedIDs
+	defer func() { hasSharedIDs = usual }()
+	binds := []bind{
+		{"/bind1", mountTarget{Target: SecretsFolder, Dir: true}},
+		{"/bind2", mountTarget{Target: "/data", Dir: true, Writable: true, NoSuid: true}},
+	}
+	for name, c := range map[string]struct {
+		spec      Spec
+		sharedIDs bool
+	}{
+		"plain":        {Spec{Limits: Limits{MemoryBytes: 512 << 20}}, true},
+		"separate-tmp": {Spec{Limits: Limits{MemoryBytes: 1 << 30, OpenFiles: 100_000}, SeparateTmp: true}, true},
+		"build":        {Spec{Limits: Limits{MemoryBytes: 512 << 20}, Build: true}, false},
+	} {
+		hasSharedIDs = func() bool { return c.sharedIDs }
+		g := newGuest(nil, c.spec)
+		g.firstID = firstGuestID + 3*guestIDs
+		config, err := json.MarshalIndent(g.bundle("/4", binds), "", "\t")
+		if err != nil {
+			t.Fatal(err)
+		}
+		golden.Check(t, "gvisor-"+name+".json", string(config)+"\n")
+	}
+}
+
+func TestGoldenRunscCommand(t *testing.T) {
+	golden.Check(t, "runsc.txt", strings.Join(runscCommand(nil, "run").Args, "\n")+"\n")
+}
