@@ -83,7 +83,13 @@ type Files struct {
 	within  string // "" for the whole sandbox
 	noLinks bool
 
-	native *Sandbox // nil if this process is inside the sandbox
+	native mountNamespace // nil if this process is inside the sandbox
+}
+
+// mountNamespace is that of a native sandbox.
+type mountNamespace interface {
+	// enterMounts moves the calling thread into it.
+	enterMounts() error
 }
 
 // WithoutLinks returns the same files, but a path that leads through a link fails with ELOOP.

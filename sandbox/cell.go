@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/cgroup"
-	"holdfast/sandbox/internal/notify"
 )
 
 // cell is an init with its policy in force that waits for a task, and all that
@@ -111,7 +110,7 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	if c.l, err = c.rt.launch(); err != nil {
 		return err
 	}
-	req := request{Kind: kindSandbox, UID: c.who.uid, GID: c.who.gid, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: g.user, Writable: g.writable}
+	req := request{Kind: kindSandbox, UID: c.who.uid, GID: c.who.gid, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: (*userIDs)(g.user), Writable: g.writable}
 	req.OpenFiles, req.Watches = lim.OpenFiles, lim.Watches
 	req.Listener = listenerFlags()
 	req.Setuid = g.writable && !slices.ContainsFunc(g.mounts, func(m Mount) bool { return m.Writable })
@@ -125,7 +124,8 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	if err != nil {
 		return err
 	}
-	req.Mounts, req.Network = targets, g.network
+	req.Mounts = targets
+	req.NoNetwork = g.network == NetworkNone
 	if c.view, err = c.l.sys.take(lim); err != nil {
 		return err
 	}
@@ -198,7 +198,7 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 		err = c.pinOOMScore()
 	}
 	if err == nil {
-		c.broker.start(c)
+		c.broker.start(brokeredTask{Become: c.who.assume, OpenNetwork: c.findNetwork, LoopbackUp: c.network != NetworkNone})
 		return nil
 	}
 	switch use := c.group.Usage(); {
@@ -280,7 +280,7 @@ func (c *cell) awaitReady(ctx context.Context, conn *os.File, req request) error
 func (c *cell) readReady(conn *os.File, req request) error {
 	rep, fd, err := receive(conn)
 	if err == nil && rep.Kind == reportListener && fd >= 0 {
-		c.broker.listener = notify.NewListener(fd)
+		c.broker.listen(fd)
 		rep, fd, err = receive(conn)
 	}
 	if err == nil && rep.Kind == reportCommand && fd >= 0 && req.Kind == kindSandbox {
@@ -394,8 +394,7 @@ func retain(mount *os.File) (*os.File, error) {
 }
 
 func (c *cell) limit(lim Limits) error {
-	c.broker.maxSockets.Store(max(lim.MemoryBytes/memoryPerNetlinkSocket, minNetlinkSockets))
-	c.broker.maxACLBytes.Store(lim.MemoryBytes / memoryPerACLByte)
+	c.broker.limit(lim.MemoryBytes)
 	if err := c.l.sys.show(c.view, lim); err != nil {
 		return err
 	}

@@ -30,16 +30,18 @@ const defaultTimerSlack = 50_000
 // namespace and descriptor 3 is its socket, which only New arranges. Inside the
 // sandboxes of Prove, this program is the prover, and in a writable root it is sudo.
 func RunIfChild() {
-	if isProver() {
-		os.Exit(prove())
-	}
-	if isSudo() {
-		os.Exit(sudo(os.Args[1:]))
-	}
+	runIfProver()
+	runIfSudo()
 	if len(os.Args) == 1 && os.Args[0] == resetName {
 		os.Exit(resetUnit())
 	}
-	runIfGVisorChild()
+	runIfHolder()
+	runIfStarter()
+	runIfLauncher()
+}
+
+// runIfLauncher does not return in the launcher.
+func runIfLauncher() {
 	if len(os.Args) != 1 || os.Args[0] != launcherName || os.Getpid() != 1 {
 		return
 	}

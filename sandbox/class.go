@@ -16,8 +16,7 @@ import (
 // interpreters that were started beforehand would be further
 // classes, with a launcher each.
 type class struct {
-	root string   // folder of the host whose system folders are shown; "" is the host's own
-	etc  []string // Config.Etc; the launcher is not told
+	root string // folder of the host whose system folders are shown; "" is the host's own
 
 	off control // of a test, for the launcher itself
 }
@@ -44,9 +43,6 @@ func classOfEnvironment() class {
 
 // validate looks at the folder, for a clear word at the start of a node.
 func (c class) validate() error {
-	if err := ValidEtc(c.etc); err != nil {
-		return fmt.Errorf("sandbox configuration: Etc: %w", err)
-	}
 	if c.root == "" {
 		return nil
 	}

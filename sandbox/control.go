@@ -37,7 +37,7 @@ type launcherClient struct {
 
 // startLauncher starts one and waits until its base stands. weaker are the walls
 // that it is to do without; anything else that is missing makes it fail.
-func startLauncher(cl class, users, groups idMap, weaker []string) (*launcherClient, error) {
+func startLauncher(cl class, etc []string, users, groups idMap, weaker []string) (*launcherClient, error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("make the launcher's socket: %w", err)
@@ -59,7 +59,6 @@ func startLauncher(cl class, users, groups idMap, weaker []string) (*launcherCli
 		buf:  make([]byte, maxControlMessage),
 		oob:  make([]byte, unix.CmsgSpace(4)),
 		dead: make(chan struct{}),
-		etc:  &etcMirror{class: cl, owner: User{uint32(users.base), uint32(groups.base)}},
 	}
 	started := make(chan error)
 	onThread(func() { c.run(cl, theirs, users, groups, weaker, started) })
@@ -80,8 +79,10 @@ func startLauncher(cl class, users, groups idMap, weaker []string) (*launcherCli
 		c.Close()
 		return nil, err
 	}
-	c.etc.base = os.NewFile(uintptr(base), "base")
-	if c.sys, err = openSysViews(c.etc.base, c.etc.owner); err != nil {
+	root := os.NewFile(uintptr(base), "base")
+	owner := userIDs{uint32(users.base), uint32(groups.base)}
+	c.etc = newEtcMirror(cl.root, etc, root, owner)
+	if c.sys, err = openSysViews(root, owner); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -229,7 +230,9 @@ func (c *launcherClient) alive() bool {
 // Close ends the launcher, and with it every sandbox.
 func (c *launcherClient) Close() {
 	c.conn.Close()
-	c.etc.close()
+	if c.etc != nil {
+		c.etc.close()
+	}
 	if c.sys != nil {
 		c.sys.root.Close()
 	}

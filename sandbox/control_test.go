@@ -36,7 +36,7 @@ func TestLaunchersStartInABusyNode(t *testing.T) {
 		})
 	}
 	for range 30 {
-		l, err := startLauncher(r.class, r.users, r.groups, r.weaker)
+		l, err := startLauncher(r.class, nil, r.users, r.groups, r.weaker)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -60,10 +60,24 @@ const (
 	maxOpenScanned = 4096
 )
 
+// charDevice is a character device.
+type charDevice struct {
+	Path         string
+	Major, Minor uint32
+}
+
 // baseNodes are the devices of every sandbox.
-var baseNodes = []DeviceNode{
-	{Path: "/dev/null", Major: 1, Minor: 3}, {Path: "/dev/zero", Major: 1, Minor: 5}, {Path: "/dev/full", Major: 1, Minor: 7},
-	{Path: "/dev/random", Major: 1, Minor: 8}, {Path: "/dev/urandom", Major: 1, Minor: 9}, {Path: "/dev/tty", Major: 5, Minor: 0},
+var baseNodes = []charDevice{
+	{"/dev/null", 1, 3}, {"/dev/zero", 1, 5}, {"/dev/full", 1, 7},
+	{"/dev/random", 1, 8}, {"/dev/urandom", 1, 9}, {"/dev/tty", 5, 0},
+}
+
+// usualNodes returns baseNodes in the form of a spec's.
+func usualNodes() (nodes []DeviceNode) {
+	for _, n := range baseNodes {
+		nodes = append(nodes, DeviceNode{Path: n.Path, Major: n.Major, Minor: n.Minor})
+	}
+	return nodes
 }
 
 // terminalRules are for /dev/pts.
@@ -107,7 +121,7 @@ func validDevicePath(name string, trees []string) error {
 
 func (d *Devices) rules() []cgroup.DeviceRule {
 	rules := slices.Clone(terminalRules)
-	for _, n := range slices.Concat(baseNodes, d.Nodes) {
+	for _, n := range slices.Concat(usualNodes(), d.Nodes) {
 		rules = append(rules, cgroup.DeviceRule{Major: n.Major, Minor: int64(n.Minor), ReadOnly: n.ReadOnly})
 	}
 	return rules

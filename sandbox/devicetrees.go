@@ -63,7 +63,7 @@ func writeUsualDev(root *os.Root) error {
 	if err := root.Mkdir("dev", 0o755); err != nil {
 		return err
 	}
-	for _, n := range baseNodes {
+	for _, n := range usualNodes() {
 		if err := makeNode(root, n, 0o666); err != nil {
 			return err
 		}

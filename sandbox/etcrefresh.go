@@ -19,8 +19,9 @@ import (
 // any change there. The launcher cannot: it no longer sees the host.
 // All of its sandboxes share that one copy, so running ones get the change too.
 type etcMirror struct {
-	class class
-	owner User // the launcher's IDs on the host
+	root  string   // see class
+	named []string // Config.Etc
+	owner userIDs  // the launcher's IDs on the host
 
 	mu      sync.Mutex
 	base    *os.File // a writable mount of the launcher's root; nil after close
@@ -28,9 +29,14 @@ type etcMirror struct {
 	copied  bool // since sources was last reset
 }
 
+// newEtcMirror takes over base. It copies nothing before the first refresh.
+func newEtcMirror(root string, named []string, base *os.File, owner userIDs) *etcMirror {
+	return &etcMirror{root: root, named: named, base: base, owner: owner}
+}
+
 // watchSources notes the state of all that the copy is made from.
 func (m *etcMirror) watchSources() {
-	root := m.class.root
+	root := m.root
 	m.sources.Reset()
 	m.sources.AddTree(root+"/etc", func(name string) bool { return isOwnEtc(name) || isMachineEtc(name) })
 	if database := packaged.Database(root); database != "" {
@@ -49,7 +55,7 @@ func (m *etcMirror) watchSources() {
 			names = append(names, "/etc/"+name)
 		}
 	}
-	for _, name := range append(names, m.class.etc...) {
+	for _, name := range append(names, m.named...) {
 		m.sources.AddTree(root+name, func(string) bool { return false })
 	}
 }
@@ -63,19 +69,19 @@ func (m *etcMirror) refresh() error {
 	}
 	m.watchSources()
 	// These two failures are reported once. Trying again before each command would not help.
-	files, listErr := packagedFiles(m.class.root)
+	files, listErr := packagedFiles(m.root)
 	var namedErr error
 	err := asLauncher(m.owner, func() error {
 		if err := unix.Fchdir(int(m.base.Fd())); err != nil {
 			return err
 		}
 		const current, next = "etc", "etc.next"
-		source := m.class.root + "/etc"
+		source := m.root + "/etc"
 		defer os.RemoveAll(next)
 		if err := cmp.Or(os.MkdirAll(next, 0o755), copyEtc(source, next), copyPackaged(source, next, files)); err != nil {
 			return err
 		}
-		namedErr = copyNamed(source, next, m.class.etc)
+		namedErr = copyNamed(source, next, m.named)
 		if err := cmp.Or(addTimeZone(next), addProfile(next)); err != nil {
 			return err
 		}
@@ -85,9 +91,12 @@ func (m *etcMirror) refresh() error {
 	return errors.Join(err, listErr, namedErr)
 }
 
+// userIDs are a user and a group.
+type userIDs struct{ UID, GID uint32 }
+
 // asLauncher calls f on a thread that has the launcher's IDs and a working directory of its own.
 // It can create files in the launcher's root, and read only what every user of the host may.
-func asLauncher(owner User, f func() error) error {
+func asLauncher(owner userIDs, f func() error) error {
 	return awaitThread(func() error {
 		if err := unix.Unshare(unix.CLONE_FS); err != nil {
 			return err

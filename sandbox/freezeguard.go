@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"runtime"
 	"syscall"
 	"time"
 	"unsafe"
@@ -20,7 +19,7 @@ import (
 //
 // Like the undertaker, it shares the node's memory and runs no Go but its main function.
 type freezeGuard struct {
-	process undertaker
+	process sharedClone
 	conn    *os.File
 	target  *os.File
 }
@@ -76,8 +75,8 @@ func startFreezeGuard(target, init, launcher *os.File, freeze, thaw guardCall, t
 		target.Close()
 		return nil, err
 	}
-	g := &freezeGuard{process: undertaker{im: im}, target: target}
-	s := newScript(im, 0, thenExit)
+	g := &freezeGuard{process: sharedClone{im: im}, target: target}
+	s := newStepList(im, thenExit)
 	im.argv[argName] = s.str("holdfast-heir")
 	for at, call := range map[int]guardCall{argFreeze: freeze, argThaw: thaw} {
 		im.argv[at] = call.trap
@@ -123,25 +122,7 @@ func (g *freezeGuard) start(init, launcher *os.File) error {
 		defer unix.Close(fd)
 		im.argv[i] = uintptr(fd)
 	}
-
-	// A signal would run this program's handlers in there, on this program's memory.
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	var all, before unix.Sigset_t
-	for i := range all.Val {
-		all.Val[i] = ^all.Val[i]
-	}
-	if err := unix.PthreadSigmask(unix.SIG_SETMASK, &all, &before); err != nil {
-		return err
-	}
-	stack := uintptr(unsafe.Pointer(&im.stack)) + unsafe.Sizeof(im.stack)
-	pid, errno := cloned(cloneChild(unix.SYS_CLONE, unix.CLONE_VM, stack, 0, address(freezeGuardMain), im))
-	_ = unix.PthreadSigmask(unix.SIG_SETMASK, &before, nil) // the same call has just succeeded
-	if errno != 0 {
-		return errno
-	}
-	g.process.pid = int(pid)
-	return nil
+	return g.process.start(freezeGuardMain)
 }
 
 // repeat makes the freeze once more. If the node did, that could come after the guard's
@@ -175,7 +156,7 @@ func (g *freezeGuard) release() error {
 }
 
 func (g *freezeGuard) close() {
-	g.process.bury()
+	g.process.close()
 	closeFiles([]*os.File{g.conn, g.target})
 }
 

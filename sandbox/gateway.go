@@ -42,8 +42,8 @@ type Gateway struct {
 	holding bool
 
 	// One of these is set.
-	sandbox *Sandbox
-	forward func(loopback []netip.AddrPort) error // of a Guest
+	beforeSteering func(loopbackPort uint16)             // of a Sandbox
+	forward        func(loopback []netip.AddrPort) error // of a Guest
 }
 
 // OpenGateway gives a running sandbox that has none a gateway, which the caller must close.
@@ -68,7 +68,7 @@ func (s *Sandbox) newGateway(ns *os.File) (*Gateway, error) {
 	}
 	g, err := newGateway(ns)
 	if err == nil {
-		g.sandbox = s
+		g.beforeSteering = func(port uint16) { s.steeredPorts.Store(port, true) }
 	}
 	return g, err
 }
@@ -140,12 +140,12 @@ func (g *Gateway) SetLoopback(addrs []netip.AddrPort) error {
 	}
 	g.loopback = slices.Clone(addrs)
 	if g.holding {
-		if err := g.watchHandshakes(addrs); err != nil {
+		if err := watchHandshakes(g.raw, addrs); err != nil {
 			return err
 		}
 	}
 	for _, addr := range addrs {
-		g.sandbox.steeredPorts.Store(addr.Port(), true) // first: see Dial
+		g.beforeSteering(addr.Port()) // see Sandbox.Dial
 		if err := g.steering.add(addr, g.Listener); err != nil {
 			return err
 		}

@@ -42,9 +42,15 @@ type Handshake struct {
 	// Source is the RemoteAddr, and Destination the Gateway.Destination, of its connection.
 	Source, Destination netip.AddrPort
 
-	socket  *ipv4.RawConn
-	dialled netip.Addr // as in the packet
-	syn     []byte     // its TCP header
+	socket *ipv4.RawConn
+	syn    synPacket
+}
+
+// synPacket is the first packet of a TCP connection.
+type synPacket struct {
+	Source, Destination netip.AddrPort
+
+	header []byte
 }
 
 // openRawSocket must run in the gateway's network namespace.
@@ -71,22 +77,28 @@ func (g *Gateway) HoldHandshakes() error {
 	if g.rawErr != nil {
 		return fmt.Errorf("open the gateway's raw socket: %w", g.rawErr)
 	}
-	listener, err := g.Listener.SyscallConn()
-	if err != nil {
+	if err := watchHandshakes(g.raw, g.loopback); err != nil {
 		return err
 	}
-	if err := g.watchHandshakes(g.loopback); err != nil {
-		return err
-	}
-	if err := attachFilter(listener, listenerFilter); err != nil {
+	if err := holdHandshakes(g.Listener); err != nil {
 		return err
 	}
 	g.holding = true
 	return nil
 }
 
-func (g *Gateway) watchHandshakes(loopback []netip.AddrPort) error {
-	socket, err := g.raw.SyscallConn()
+// holdHandshakes has a listener drop each SYN that has not been accepted.
+func holdHandshakes(listener *net.TCPListener) error {
+	socket, err := listener.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return attachFilter(socket, listenerFilter)
+}
+
+// watchHandshakes has a raw socket receive the SYNs that holdHandshakes keeps from the listener.
+func watchHandshakes(raw *ipv4.RawConn, loopback []netip.AddrPort) error {
+	socket, err := raw.SyscallConn()
 	if err != nil {
 		return err
 	}
@@ -103,58 +115,79 @@ func (g *Gateway) watchHandshakes(loopback []netip.AddrPort) error {
 
 // NextHandshake waits for one. It needs HoldHandshakes, and returns net.ErrClosed after Close.
 func (g *Gateway) NextHandshake() (*Handshake, error) {
-	header, segment, _, err := g.raw.ReadFrom(make([]byte, maxHeadersBytes))
+	syn, err := readSYN(g.raw)
 	if err != nil {
 		return nil, err
 	}
-	h, err := parseHandshake(header, segment)
-	if err != nil {
-		return nil, err
-	}
-	h.socket = g.raw
-	h.Destination = g.withoutAlias(h.Destination)
-	return h, nil
-}
-
-// parseHandshake trusts nothing: root in a Guest can send any packet.
-func parseHandshake(header *ipv4.Header, segment []byte) (*Handshake, error) {
-	if len(segment) < minTCPHeaderBytes {
-		return nil, errors.New("a SYN is too short")
-	}
-	length := 4 * int(segment[tcpLength]>>4)
-	if length < minTCPHeaderBytes || length > len(segment) {
-		return nil, errors.New("a SYN has an invalid header length")
-	}
-	from, to := netip.AddrFrom4([4]byte(header.Src.To4())), netip.AddrFrom4([4]byte(header.Dst.To4()))
-	return &Handshake{
-		Source:      netip.AddrPortFrom(from, binary.BigEndian.Uint16(segment)),
-		Destination: netip.AddrPortFrom(to, binary.BigEndian.Uint16(segment[tcpDestination:])),
-		dialled:     to,
-		syn:         segment[:length], // data of TCP Fast Open is sent again after the handshake
-	}, nil
+	return &Handshake{Source: syn.Source, Destination: g.withoutAlias(syn.Destination), socket: g.raw, syn: syn}, nil
 }
 
 // Accept lets the connection reach Listener, unless the program has given up.
-func (h *Handshake) Accept() error { return h.send(h.Source.Addr(), h.dialled, slices.Clone(h.syn)) }
+func (h *Handshake) Accept() error { return h.syn.accept(h.socket) }
 
 // Refuse makes connect fail with ECONNREFUSED.
-func (h *Handshake) Refuse() error {
-	reset := make([]byte, minTCPHeaderBytes)
-	binary.BigEndian.PutUint16(reset, h.Destination.Port())
-	binary.BigEndian.PutUint16(reset[tcpDestination:], h.Source.Port())
-	binary.BigEndian.PutUint32(reset[tcpAcknowledgement:], binary.BigEndian.Uint32(h.syn[tcpSequence:])+1)
-	reset[tcpLength] = minTCPHeaderBytes / 4 << 4
-	reset[tcpFlags] = flagRST | flagACK
-	return h.send(h.dialled, h.Source.Addr(), reset)
+func (h *Handshake) Refuse() error { return h.syn.refuse(h.socket) }
+
+// readSYN waits for one on a socket of watchHandshakes.
+func readSYN(raw *ipv4.RawConn) (synPacket, error) {
+	header, segment, _, err := raw.ReadFrom(make([]byte, maxHeadersBytes))
+	if err != nil {
+		return synPacket{}, err
+	}
+	return parseHandshake(header, segment)
 }
 
-func (h *Handshake) send(from, to netip.Addr, segment []byte) error {
+// parseHandshake trusts nothing: root in a Guest can send any packet.
+func parseHandshake(header *ipv4.Header, segment []byte) (synPacket, error) {
+	if len(segment) < minTCPHeaderBytes {
+		return synPacket{}, errors.New("a SYN is too short")
+	}
+	length := 4 * int(segment[tcpLength]>>4)
+	if length < minTCPHeaderBytes || length > len(segment) {
+		return synPacket{}, errors.New("a SYN has an invalid header length")
+	}
+	from, to := netip.AddrFrom4([4]byte(header.Src.To4())), netip.AddrFrom4([4]byte(header.Dst.To4()))
+	return synPacket{
+		Source:      netip.AddrPortFrom(from, binary.BigEndian.Uint16(segment)),
+		Destination: netip.AddrPortFrom(to, binary.BigEndian.Uint16(segment[tcpDestination:])),
+		header:      segment[:length], // data of TCP Fast Open is sent again after the handshake
+	}, nil
+}
+
+// accept sends the packet again, with the raw socket's mark.
+func (p synPacket) accept(raw *ipv4.RawConn) error {
+	return sendSegment(raw, p.Source.Addr(), p.Destination.Addr(), slices.Clone(p.header))
+}
+
+// refuse responds with a reset.
+func (p synPacket) refuse(raw *ipv4.RawConn) error {
+	reset := newSegment(p.Destination.Port(), p.Source.Port(), flagRST|flagACK)
+	binary.BigEndian.PutUint32(reset[tcpAcknowledgement:], binary.BigEndian.Uint32(p.header[tcpSequence:])+1)
+	return sendSegment(raw, p.Destination.Addr(), p.Source.Addr(), reset)
+}
+
+// sendSYN sends one with the sequence number 0.
+func sendSYN(raw *ipv4.RawConn, from, to netip.AddrPort) error {
+	return sendSegment(raw, from.Addr(), to.Addr(), newSegment(from.Port(), to.Port(), flagSYN))
+}
+
+// newSegment returns a TCP header without options.
+func newSegment(fromPort, toPort uint16, flags byte) []byte {
+	segment := make([]byte, minTCPHeaderBytes)
+	binary.BigEndian.PutUint16(segment, fromPort)
+	binary.BigEndian.PutUint16(segment[tcpDestination:], toPort)
+	segment[tcpLength] = minTCPHeaderBytes / 4 << 4
+	segment[tcpFlags] = flags
+	return segment
+}
+
+func sendSegment(raw *ipv4.RawConn, from, to netip.Addr, segment []byte) error {
 	setChecksum(from, to, segment)
 	header := &ipv4.Header{
 		Version: ipv4.Version, Len: ipv4.HeaderLen, TotalLen: ipv4.HeaderLen + len(segment),
 		TTL: 64, Protocol: unix.IPPROTO_TCP, Src: from.AsSlice(), Dst: to.AsSlice(),
 	}
-	return h.socket.WriteTo(header, segment, nil)
+	return raw.WriteTo(header, segment, nil)
 }
 
 // setChecksum follows RFC 9293, section 3.1. The segment's length must be even.

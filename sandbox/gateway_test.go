@@ -154,10 +154,10 @@ func FuzzParseHandshake(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if len(h.syn) < minTCPHeaderBytes || len(h.syn)%4 != 0 {
-			t.Fatalf("kept a header of %d bytes", len(h.syn))
+		if len(h.header) < minTCPHeaderBytes || len(h.header)%4 != 0 {
+			t.Fatalf("kept a header of %d bytes", len(h.header))
 		}
-		setChecksum(h.Source.Addr(), h.dialled, h.syn)
+		setChecksum(h.Source.Addr(), h.Destination.Addr(), h.header)
 	})
 }
 

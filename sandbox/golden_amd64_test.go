@@ -37,7 +37,7 @@ func goldenLauncher(t *testing.T) *launcher {
 		t.Fatal(err)
 	}
 	return &launcher{
-		im: testImage(t), filters: filters, lastCap: 2, ignored: []int{int(unix.SIGCHLD)}, landlock: 7, pidMax: 32768, root: 8, below: 9,
+		im: launcherImage(t), filters: filters, lastCap: 2, ignored: []int{int(unix.SIGCHLD)}, landlock: 7, pidMax: 32768, root: 8, below: 9,
 		limits: []rlimit{{unix.RLIMIT_NOFILE, 4096, 65536}, {unix.RLIMIT_MEMLOCK, 65536, 65536}, {unix.RLIMIT_CORE, 1, 1}},
 		base: base{
 			dirs: []string{"/usr", "/etc", "/dev", "/sys"}, links: map[string]string{"/bin": "usr/bin"},
@@ -74,8 +74,8 @@ var (
 var sandboxKinds = map[string]func(*request){
 	"plain":       func(*request) {},
 	"no-listener": func(r *request) { r.Listener = 0 },
-	"no-network":  func(r *request) { r.Network = NetworkNone },
-	"limits":      func(r *request) { r.OpenFiles, r.Watches, r.TmpBytes, r.User = 100, 200, 8<<30, &User{33, 44} },
+	"no-network":  func(r *request) { r.NoNetwork = true },
+	"limits":      func(r *request) { r.OpenFiles, r.Watches, r.TmpBytes, r.User = 100, 200, 8<<30, &userIDs{33, 44} },
 	"grants":      func(r *request) { r.Mounts = someGrants },
 	"secrets":     func(r *request) { r.Mounts = []mountTarget{secretsMount, {Target: "/var/tmp/x", Dir: true}} },
 	"volume": func(r *request) {
@@ -128,7 +128,7 @@ func TestGoldenLandlock(t *testing.T) {
 	var text strings.Builder
 	for abi := range 8 {
 		l, req := goldenLauncher(t), plainRequest()
-		l.landlock, req.Network, req.Mounts = abi, NetworkNone, someGrants
+		l.landlock, req.NoNetwork, req.Mounts = abi, true, someGrants
 		fmt.Fprintf(&text, "ABI %d\n", abi)
 		for line := range strings.Lines(initListing(t, l, req)) {
 			if strings.Contains(line, ": landlock_") {
@@ -231,14 +231,14 @@ func listing(t *testing.T, l *launcher, names []string, err error) string {
 		t.Fatal(err)
 	}
 	calls := callNames(t)
-	steps := l.im.steps[:l.im.nsteps]
-	data := scriptData{bytes: l.im.data[:], address: uintptr(unsafe.Pointer(&l.im.data)), starts: []uintptr{l.im.nodata}}
+	steps, used, then := l.im.script()
+	data := scriptData{bytes: used[:(len(used)+7)&^7], address: uintptr(unsafe.Pointer(&used[0])), starts: []uintptr{uintptr(len(used))}}
 	for _, s := range steps {
 		for _, arg := range s.args {
 			data.note(arg)
 		}
 	}
-	for word := range slices.Chunk(data.bytes[:(l.im.nodata+7)&^7], 8) {
+	for word := range slices.Chunk(data.bytes, 8) {
 		data.note(uintptr(binary.NativeEndian.Uint64(word)))
 	}
 	var text strings.Builder
@@ -263,7 +263,7 @@ func listing(t *testing.T, l *launcher, names []string, err error) string {
 		}
 		text.WriteString("\n")
 	}
-	return text.String() + fmt.Sprintf("then %d\n", l.im.then)
+	return text.String() + fmt.Sprintf("then %d\n", then)
 }
 
 // scriptData is the strings and structures that the steps point to.

@@ -216,16 +216,15 @@ func (g *Guest) openStdin() (*os.File, error) {
 	if g.spec.StdinFile != nil {
 		return duplicateFile(g.spec.StdinFile)
 	}
-	c := &cell{}
-	var err error
-	if c.stdin, err = newStdin(); err != nil {
+	stdin, err := newStdin()
+	if err != nil {
 		return nil, err
 	}
-	if err := c.fillStdin(g.spec.Stdin); err != nil {
-		c.stdin.Close()
+	if err := fillStdin(stdin, g.spec.Stdin); err != nil {
+		stdin.Close()
 		return nil, err
 	}
-	return c.stdin, nil
+	return stdin, nil
 }
 
 // findKernel opens a pidfd for gVisor's kernel, in the pid namespace that runsc counts in.

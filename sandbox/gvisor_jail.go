@@ -39,13 +39,9 @@ const oomScore = "900"
 // starterName is argv[0] of this program when it prepares a jail and becomes runsc.
 const starterName = "holdfast-gvisor-starter"
 
-// runIfGVisorChild does not return in a holder or a starter.
-func runIfGVisorChild() {
-	switch {
-	case len(os.Args) == 1 && os.Args[0] == holderName:
-		hold()
-		os.Exit(0)
-	case len(os.Args) > 2 && os.Args[0] == starterName && inJail():
+// runIfStarter does not return in a starter.
+func runIfStarter() {
+	if len(os.Args) > 2 && os.Args[0] == starterName && inJail() {
 		err := runStarter(os.Args[1], os.Args[2:])
 		_ = os.WriteFile(jailLog, []byte(err.Error()), 0o600) // the exit status is left
 		os.Exit(1)

@@ -14,6 +14,14 @@ import (
 // holderName is argv[0] of this program when it only keeps namespaces alive.
 const holderName = "holdfast-namespace-holder"
 
+// runIfHolder does not return in a holder.
+func runIfHolder() {
+	if len(os.Args) == 1 && os.Args[0] == holderName {
+		hold()
+		os.Exit(0)
+	}
+}
+
 // hold waits until its standard input or descriptor 3 hangs up.
 func hold() {
 	signal.Ignore(unix.SIGCHLD) // as PID 1, it has the kernel reap orphans

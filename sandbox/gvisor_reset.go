@@ -1,7 +1,6 @@
 package sandbox
 
 import (
-	"encoding/binary"
 	"errors"
 	"net/netip"
 
@@ -53,14 +52,8 @@ func (g *Guest) resetSevered() error {
 			return err
 		}
 		defer socket.Close()
-		sender := Handshake{socket: socket}
 		for _, c := range g.severed {
-			syn := make([]byte, minTCPHeaderBytes)
-			binary.BigEndian.PutUint16(syn, c.Node.Port())
-			binary.BigEndian.PutUint16(syn[tcpDestination:], c.GuestPort)
-			syn[tcpLength] = minTCPHeaderBytes / 4 << 4
-			syn[tcpFlags] = flagSYN
-			if err := sender.send(c.Node.Addr(), agent.GuestAddress, syn); err != nil {
+			if err := sendSYN(socket, c.Node, netip.AddrPortFrom(agent.GuestAddress, c.GuestPort)); err != nil {
 				return err
 			}
 		}

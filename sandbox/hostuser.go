@@ -123,9 +123,9 @@ func (m idMap) accountMap(own, shown uint32) (lines string) {
 // otherGroups returns the lines of a gid_map that give every group but one and root's an ID that no
 // process has. The kernel lets nobody write to a file whose group a mount does not map, not even its owner.
 func otherGroups(except uint32) (lines string) {
-	for _, r := range []IDRange{{1, min(except-1, maxSharedID)}, {except + 1, maxSharedID}} {
-		if r.First <= r.Last {
-			lines += idRange(r.First, sharedIDOffset+r.First, r.size())
+	for _, r := range [][2]uint32{{1, min(except-1, maxSharedID)}, {except + 1, maxSharedID}} {
+		if first, last := r[0], r[1]; first <= last {
+			lines += idRange(first, sharedIDOffset+first, int(last-first)+1)
 		}
 	}
 	return lines

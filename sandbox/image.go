@@ -117,22 +117,27 @@ func newImage() (*image, error) {
 	return (*image)(unsafe.Pointer(&mem[0])), nil
 }
 
+// free unmaps an image that no process shares any more.
+func (im *image) free() {
+	_ = unix.Munmap(unsafe.Slice((*byte)(unsafe.Pointer(im)), unsafe.Sizeof(*im))) // it fails only for a wrong address
+}
+
+// script returns what a child would run: its steps, the data that they point to, and what follows them.
+func (im *image) script() (steps []step, data []byte, then uintptr) {
+	return im.steps[:im.nsteps], im.data[:im.nodata], im.then
+}
+
 // usualSteps is more than a script without grants has.
 const usualSteps = 256
 
-// script writes steps into an image. It remembers the first overflow, so that
+// stepList writes steps into an image. It remembers the first overflow, so that
 // callers check once.
-type script struct {
+type stepList struct {
 	im    *image
 	then  uintptr
 	steps []step
-	group control // of the steps that follow
-	off   control // groups that a test switched off
 	names []string
 	full  bool
-
-	ruleFD   int // see the function
-	uid, gid int // of the task, in the launcher's namespace
 }
 
 // What a child does after its script.
@@ -142,25 +147,21 @@ const (
 	thenHold        // hold its namespaces open until it is killed
 )
 
-func newScript(im *image, off control, then uintptr) *script {
-	im.nodata = 0
-	return &script{im: im, then: then, off: off, steps: make([]step, 0, usualSteps), names: make([]string, 0, usualSteps)}
+// newStepList begins the script of a child, which then does one of thenTask, thenExit and thenHold.
+func newStepList(im *image, then uintptr) *stepList {
+	s := &stepList{im: im, steps: make([]step, 0, usualSteps), names: make([]string, 0, usualSteps)}
+	s.reset(then)
+	return s
 }
 
-// script is newScript with the memory of the launcher's last one, whose names are
-// good until then.
-func (l *launcher) script(off control, then uintptr) *script {
-	if l.last == nil {
-		l.last = newScript(l.im, off, then)
-		return l.last
-	}
-	l.im.nodata = 0
-	*l.last = script{im: l.im, then: then, off: off, steps: l.last.steps[:0], names: l.last.names[:0]}
-	return l.last
+// reset begins another script in the same memory. The names of the last one are good until then.
+func (s *stepList) reset(then uintptr) {
+	s.im.nodata = 0
+	*s = stepList{im: s.im, then: then, steps: s.steps[:0], names: s.names[:0]}
 }
 
 // end puts the steps into the image and returns their names.
-func (s *script) end() ([]string, error) {
+func (s *stepList) end() ([]string, error) {
 	if s.full {
 		return nil, errors.New("the sandbox's setup does not fit into its image: fewer or shorter grants")
 	}
@@ -174,7 +175,7 @@ func (s *script) end() ([]string, error) {
 }
 
 // bytes copies b into the image and returns its address.
-func (s *script) bytes(b []byte) uintptr {
+func (s *stepList) bytes(b []byte) uintptr {
 	// Eight-byte alignment, as structures are passed this way too.
 	at := (s.im.nodata + 7) &^ 7
 	if at+uintptr(len(b))+1 > dataSize {
@@ -192,18 +193,15 @@ func (s *script) bytes(b []byte) uintptr {
 	return uintptr(unsafe.Pointer(&s.im.data[at]))
 }
 
-func (s *script) str(v string) uintptr { return s.bytes([]byte(v)) }
+func (s *stepList) str(v string) uintptr { return s.bytes([]byte(v)) }
 
 // reg marks an argument as the result that an earlier step left in register n.
 type reg uint8
 
-// do appends a step. Arguments are uintptr, int, string (its address) or reg.
-func (s *script) do(name string, trap uintptr, args ...any) *step {
+// add appends a step. Arguments are uintptr, int, string (its address) or reg.
+func (s *stepList) add(name string, trap uintptr, args ...any) *step {
 	if len(s.steps) >= maxSteps {
 		s.full = true
-		return &step{}
-	}
-	if s.group != 0 && s.off&s.group != 0 {
 		return &step{}
 	}
 	s.steps = append(s.steps, step{trap: trap, id: uint16(len(s.names))})
@@ -219,7 +217,7 @@ func (s *script) do(name string, trap uintptr, args ...any) *step {
 		case reg:
 			st.regs[i] = uint8(v)
 		default:
-			s.full = true // cannot happen: do is called with literals
+			s.full = true // cannot happen: add is called with literals
 		}
 	}
 	s.names = append(s.names, name)

@@ -29,11 +29,7 @@ func testImage(t testing.TB) *image {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		if err := unix.Munmap(unsafe.Slice((*byte)(unsafe.Pointer(im)), unsafe.Sizeof(*im))); err != nil {
-			t.Error(err)
-		}
-	})
+	t.Cleanup(im.free)
 	return im
 }
 
@@ -41,14 +37,11 @@ func testImage(t testing.TB) *image {
 func TestInitReadsTask(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		text := rapid.StringMatching(`[a-z/= ]{0,40}`)
-		s := Spec{Command: append([]string{"p"}, rapid.SliceOfN(text, 0, 60).Draw(rt, "args")...), WorkDir: "/work"}
+		s := task{Command: append([]string{"p"}, rapid.SliceOfN(text, 0, 60).Draw(rt, "args")...), WorkDir: "/work"}
 		for _, v := range rapid.SliceOfN(text, 0, 60).Draw(rt, "env") {
 			s.Env = append(s.Env, "K="+v)
 		}
-		msg, err := encodeTask(s, false)
-		if err != nil {
-			rt.Fatal(err)
-		}
+		msg := s.encode()
 		im := testImage(t)
 		if !parse(im, receiveTask(im, msg)) {
 			rt.Fatal("the init refuses the message")
@@ -78,10 +71,7 @@ func TestInitReadsTask(t *testing.T) {
 
 // A message that is cut or damaged is refused, and never read beyond its end.
 func FuzzParse(f *testing.F) {
-	msg, err := encodeTask(Spec{Command: []string{"a", "b"}, Env: []string{"K=v"}, WorkDir: "/w"}, true)
-	if err != nil {
-		f.Fatal(err)
-	}
+	msg := task{Command: []string{"a", "b"}, Env: []string{"K=v"}, WorkDir: "/w", Joined: true}.encode()
 	f.Add(msg)
 	f.Add(msg[:20])
 	f.Add([]byte{})
@@ -102,6 +92,15 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
+func launcherImage(t *testing.T) *image {
+	im, err := newImage()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(im.free)
+	return im
+}
+
 func testScript(t *testing.T, req request) ([]string, error) {
 	policy, err := seccomp.Task()
 	if err != nil {
@@ -111,7 +110,7 @@ func testScript(t *testing.T, req request) ([]string, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &launcher{im: testImage(t), filters: map[filterKind][]unix.SockFilter{{}: filter}, lastCap: 40, ignored: []int{17}, landlock: 7, limits: taskLimits(),
+	l := &launcher{im: launcherImage(t), filters: map[filterKind][]unix.SockFilter{{}: filter}, lastCap: 40, ignored: []int{17}, landlock: 7, limits: taskLimits(),
 		base: base{dirs: []string{"/usr", "/etc", "/dev"}, links: map[string]string{"/bin": "usr/bin"}, masks: []string{"/proc/kcore"}, voids: []string{"/proc/acpi"}}}
 	return l.write(req, make([]int, 1+numStreams+req.Cgroups+len(req.Mounts)))
 }
@@ -149,7 +148,10 @@ func TestScriptDoesNotOverflow(t *testing.T) {
 	if _, err := testScript(t, req); err == nil {
 		t.Error("a script beyond its image was accepted")
 	}
-	s := newScript(testImage(t), 0, thenTask)
+}
+
+func TestDataDoesNotOverflow(t *testing.T) {
+	s := newStepList(testImage(t), thenTask)
 	if s.bytes(make([]byte, dataSize)); !s.full {
 		t.Error("data beyond the image was accepted")
 	}

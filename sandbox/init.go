@@ -44,10 +44,10 @@ type cloneArgs struct {
 // initSock is the descriptor of the init's socket after the script ran.
 const initSock = 3
 
-// forkInit clones a process that runs the image, and returns its pid. The child
+// forkInit clones a process that runs the image. The child
 // has next to nothing of this one: a stack and thread-local memory in the image,
 // no signal handlers, and of memory what shedMemory leaves.
-func forkInit(im *image, flags uint64) (int, syscall.Errno) {
+func forkInit(im *image, flags uint64) (pid, pidfd int, errno syscall.Errno) {
 	im.clone = cloneArgs{
 		flags:      flags | unix.CLONE_PIDFD | unix.CLONE_CLEAR_SIGHAND | unix.CLONE_SETTLS,
 		pidfd:      uint64(uintptr(unsafe.Pointer(&im.pidfd))),
@@ -56,8 +56,8 @@ func forkInit(im *image, flags uint64) (int, syscall.Errno) {
 		stackSize:  uint64(unsafe.Sizeof(im.initStack)),
 		tls:        uint64(uintptr(unsafe.Pointer(&im.tls))) + tlsOffset,
 	}
-	pid, e := cloned(cloneChild(unix.SYS_CLONE3, uintptr(unsafe.Pointer(&im.clone)), unsafe.Sizeof(im.clone), 0, address(initMain), im))
-	return int(pid), e
+	child, errno := cloned(cloneChild(unix.SYS_CLONE3, uintptr(unsafe.Pointer(&im.clone)), unsafe.Sizeof(im.clone), 0, address(initMain), im))
+	return int(child), int(im.pidfd), errno
 }
 
 // tlsOffset is where within its memory a thread pointer of Go points: on amd64

@@ -63,6 +63,18 @@ func landlockRights(abi int) (file, tree uint64) {
 	return file, tree | file
 }
 
+// landlockNet is from which ABI of Landlock on there are rules of TCP ports.
+const landlockNet = 4
+
+// deniedNetwork is what Landlock denies. Its rules do not tell a host from the
+// loopback of the sandbox's own namespace, so they suit only a sandbox without a network.
+func deniedNetwork(noNetwork bool, abi int) uint64 {
+	if !noNetwork || abi < landlockNet {
+		return 0
+	}
+	return unix.LANDLOCK_ACCESS_NET_BIND_TCP | unix.LANDLOCK_ACCESS_NET_CONNECT_TCP
+}
+
 // landlock comes when the root stands, and after no_new_privs.
 func (s *script) landlock(abi int, req request) {
 	if abi == 0 || req.containers() { // its rules forbid all mounting
@@ -72,7 +84,7 @@ func (s *script) landlock(abi int, req request) {
 	defer func() { s.group = 0 }()
 	file, tree := landlockRights(abi)
 	attr := binary.NativeEndian.AppendUint64(nil, tree)
-	attr = binary.NativeEndian.AppendUint64(attr, req.Network.deniedNetwork(abi))
+	attr = binary.NativeEndian.AppendUint64(attr, deniedNetwork(req.NoNetwork, abi))
 	scoped := uint64(0)
 	if abi >= 6 {
 		scoped = unix.LANDLOCK_SCOPE_ABSTRACT_UNIX_SOCKET | unix.LANDLOCK_SCOPE_SIGNAL

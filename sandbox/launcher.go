@@ -26,7 +26,7 @@ var errNodeGone = errors.New("the node closed the launcher's socket")
 // One thread serves one request at a time.
 type launcher struct {
 	im       *image
-	last     *script // see script
+	steps    *stepList // see script
 	class    class
 	base     base
 	filters  map[filterKind][]unix.SockFilter
@@ -265,11 +265,11 @@ func (l *launcher) explain(req request) (string, error) {
 }
 
 func (l *launcher) clone(flags uint64) (pid, pidfd int, err error) {
-	pid, e := forkInit(l.im, flags)
+	pid, pidfd, e := forkInit(l.im, flags)
 	if e != 0 {
 		return 0, -1, fmt.Errorf("clone3 into new namespaces: %w", e)
 	}
-	return pid, int(l.im.pidfd), nil
+	return pid, pidfd, nil
 }
 
 // ownerNamespace makes a user namespace in which the on-disk owner of a grant

@@ -30,7 +30,7 @@ const (
 const aclLimitMessage = "it reached the limit on ACLs of over 31 entries, which grows with its memory limit: files that it replaced afterwards may have lost theirs"
 
 // setLongACL serves a call of setxattrCalls.
-func (b *broker) setLongACL(ctx context.Context, c *cell, call notify.Call) error {
+func (b *broker) setLongACL(ctx context.Context, call notify.Call) error {
 	const nameArg, valueArg, sizeArg, flagsArg = 1, 2, 3, 4
 	name, err := b.listener.Path(call, nameArg)
 	size := call.Args[sizeArg]
@@ -53,7 +53,7 @@ func (b *broker) setLongACL(ctx context.Context, c *cell, call notify.Call) erro
 	if err := acl.ToHost(value, readText(proc+"uid_map"), readText(proc+"gid_map")); err != nil {
 		return err
 	}
-	err = b.asCaller(ctx, c, call, func(caller setgid.Caller) error {
+	err = b.asCaller(ctx, call, func(caller setgid.Caller) error {
 		return target.SetAttribute(caller, name, value, int(int32(call.Args[flagsArg])))
 	})
 	if err == nil {

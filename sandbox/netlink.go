@@ -61,9 +61,20 @@ func (s *script) sendListener() {
 	s.do("close the listener", unix.SYS_CLOSE, s.ruleFD)
 }
 
-// broker serves the calls of seccomp.Supervise and its variants for one cell, on one goroutine.
+// brokeredTask is what a broker needs to know of its sandbox.
+type brokeredTask struct {
+	// Become gives the calling thread the task's user and groups, and no capability.
+	Become func() error
+	// OpenNetwork returns the sandbox's network namespace, or nil once it has ended.
+	OpenNetwork func() *os.File
+	LoopbackUp  bool
+}
+
+// broker serves the calls of seccomp.Supervise and its variants for one sandbox, on one goroutine.
+// The zero value has no listener, and serves nothing.
 type broker struct {
-	listener *notify.Listener // nil if the cell has none
+	task     brokeredTask
+	listener *notify.Listener
 	cancel   context.CancelFunc
 	serving  sync.WaitGroup
 
@@ -76,16 +87,38 @@ type broker struct {
 	refusedACL  atomic.Bool // at maxACLBytes
 }
 
-func (b *broker) start(c *cell) {
+// listen takes over the listener of a sandbox's seccomp filter.
+func (b *broker) listen(fd int) { b.listener = notify.NewListener(fd) }
+
+// limit sets the bounds that follow from the sandbox's memory limit.
+func (b *broker) limit(memoryBytes int64) {
+	b.maxSockets.Store(max(memoryBytes/memoryPerNetlinkSocket, minNetlinkSockets))
+	b.maxACLBytes.Store(memoryBytes / memoryPerACLByte)
+}
+
+// refusals has a message for each bound that the task has reached.
+func (b *broker) refusals() (messages []string) {
+	if b.refused.Load() {
+		messages = append(messages, fmt.Sprintf("it reached the limit of %d netlink sockets, which grows with its memory limit", b.maxSockets.Load()))
+	}
+	if b.refusedACL.Load() {
+		messages = append(messages, aclLimitMessage)
+	}
+	return messages
+}
+
+// start serves the listener until stop.
+func (b *broker) start(task brokeredTask) {
+	b.task = task
 	if b.listener == nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	b.cancel = cancel
-	b.serving.Go(func() { b.serve(ctx, c) })
+	b.serving.Go(func() { b.serve(ctx) })
 }
 
-// stop comes after the death of the cell's processes.
+// stop comes after the death of the sandbox's processes.
 func (b *broker) stop() {
 	if b.cancel != nil {
 		b.cancel()
@@ -96,7 +129,7 @@ func (b *broker) stop() {
 	b.serving.Wait()
 }
 
-func (b *broker) serve(ctx context.Context, c *cell) {
+func (b *broker) serve(ctx context.Context) {
 	limiter := rate.NewLimiter(brokeredPerSecond, brokeredBurst)
 	for cost := 0; limiter.WaitN(ctx, cost) == nil; {
 		call, err := b.listener.Next()
@@ -107,14 +140,14 @@ func (b *broker) serve(ctx context.Context, c *cell) {
 		case err != nil:
 		case call.Number == unix.SYS_SOCKET:
 			cost = socketCost
-			fd, err := b.giveSocket(c, call)
+			fd, err := b.giveSocket(call)
 			b.listener.Reply(call, fd, err)
 		case slices.Contains(chmodCalls, int(call.Number)):
 			cost = chmodCost
-			b.listener.Reply(call, 0, b.changeMode(ctx, c, call))
+			b.listener.Reply(call, 0, b.changeMode(ctx, call))
 		case slices.Contains(setxattrCalls, int(call.Number)):
 			cost = aclCost
-			b.listener.Reply(call, 0, b.setLongACL(ctx, c, call))
+			b.listener.Reply(call, 0, b.setLongACL(ctx, call))
 		default:
 			err := b.resizeBuffer(call)
 			if errors.Is(err, unix.EPERM) { // the host lets nobody look into processes, and the size is only a hint
@@ -127,8 +160,8 @@ func (b *broker) serve(ctx context.Context, c *cell) {
 
 // giveSocket returns the socket's number in the caller. That the node has opened it
 // lends the task no rights: the kernel also checks the sender of each request.
-func (b *broker) giveSocket(c *cell, call notify.Call) (int, error) {
-	ns := c.findNetwork()
+func (b *broker) giveSocket(call notify.Call) (int, error) {
+	ns := b.task.OpenNetwork()
 	if ns == nil {
 		return 0, unix.EOPNOTSUPP
 	}
@@ -143,7 +176,7 @@ func (b *broker) giveSocket(c *cell, call notify.Call) (int, error) {
 			b.refused.Store(true)
 			return unix.ENOBUFS
 		}
-		if !b.addressed && c.network != NetworkNone {
+		if !b.addressed && b.task.LoopbackUp {
 			lo := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1}}
 			b.addressed = netlink.AddrReplace(lo, &netlink.Addr{IPNet: onLink(secondLoopback, 32)}) == nil
 		}

@@ -47,6 +47,13 @@ type finding struct {
 // else.
 var namespaces = []string{"user", "pid", "mnt", "net", "ipc", "uts", "cgroup", "time"}
 
+// runIfProver does not return in a prover.
+func runIfProver() {
+	if isProver() {
+		os.Exit(prove())
+	}
+}
+
 // isProver says whether this process is one. Outside a sandbox nobody is: the
 // attempts below are harmless there too, but would say nothing.
 func isProver() bool {

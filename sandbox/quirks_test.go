@@ -2,6 +2,7 @@ package sandbox
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -81,29 +82,34 @@ func TestUIDRangeInAContainer(t *testing.T) {
 // Ubuntu's AppArmor confines whoever creates a user namespace without CAP_SYS_ADMIN.
 // This runs the init's steps up to that call on a disposable thread.
 func TestUserNamespaceIsCreatedWithSysAdmin(t *testing.T) {
-	needRoot(t)
-	im, err := newImage()
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	const user = 2_000_000_000
+	l := &launcher{im: launcherImage(t)}
+	s := l.script(0, thenExit)
+	s.setIDs(user, user)
+	s.ownUserNamespace(userIDs{taskID, taskID})
+	names, err := s.end()
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newScript(im, 0, thenExit)
-	s.setIDs(defaultUIDStart, defaultUIDStart)
-	s.ownUserNamespace(User{taskID, taskID})
-	steps := s.steps[:slices.IndexFunc(s.steps, func(st step) bool { return st.trap == unix.SYS_UNSHARE })]
+	steps, _, _ := l.im.script()
+	steps = steps[:slices.IndexFunc(steps, func(st step) bool { return st.trap == unix.SYS_UNSHARE })]
 	var caps [2]unix.CapUserData
 	var uid int
 	done := make(chan error)
 	onThread(func() {
 		for _, st := range steps {
 			if _, _, e := unix.RawSyscall(st.trap, st.args[0], st.args[1], st.args[2]); e != 0 {
-				done <- fmt.Errorf("%s: %w", s.names[st.id], e)
+				done <- fmt.Errorf("%s: %w", names[st.id], e)
 				return
 			}
 		}
 		uid = unix.Geteuid()
 		done <- unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &caps[0])
 	})
-	if err := <-done; err != nil || uid != defaultUIDStart || caps[0].Effective&(1<<unix.CAP_SYS_ADMIN) == 0 {
+	if err := <-done; err != nil || uid != user || caps[0].Effective&(1<<unix.CAP_SYS_ADMIN) == 0 {
 		t.Errorf("user %d, capabilities %#x, error %v", uid, caps[0].Effective, err)
 	}
 }

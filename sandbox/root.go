@@ -85,7 +85,7 @@ func (s *script) root(l *launcher, req request, deviceMounts []int) {
 	}
 	// Kept open: below the read-only bind the file could not be written.
 	s.do("open the user sysctls", unix.SYS_OPENAT, unix.AT_FDCWD, "/proc/sys/user", unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0).into(rUserSysctl)
-	if req.Network != NetworkNone {
+	if !req.NoNetwork {
 		s.stamps()
 		s.lowPorts()
 	}

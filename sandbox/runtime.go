@@ -78,6 +78,7 @@ type Runtime struct {
 	weaker    []string // sorted; what host lacks and may lack
 	cgroups   *cgroup.Manager
 	class     class
+	etc       []string // Config.Etc
 	warmLeast int
 	warmSize  int     // at most; 0 is no pool
 	off       control // set by tests of this package alone
@@ -154,7 +155,10 @@ func newRuntimeOn(host hostFacts, cfg Config, off control) (*Runtime, error) {
 	if cfg.Devices {
 		host.addDevicesController()
 	}
-	cl := class{root: cfg.Root, etc: cfg.Etc, off: off}
+	if err := ValidEtc(cfg.Etc); err != nil {
+		return nil, fmt.Errorf("sandbox configuration: Etc: %w", err)
+	}
+	cl := class{root: cfg.Root, off: off}
 	if err := cl.validate(); err != nil {
 		return nil, err
 	}
@@ -169,6 +173,7 @@ func newRuntimeOn(host hostFacts, cfg Config, off control) (*Runtime, error) {
 		groups:    groups,
 		host:      host,
 		class:     cl,
+		etc:       cfg.Etc,
 		warmLeast: cfg.Warm,
 		warmSize:  cfg.WarmMax,
 		off:       off,
@@ -249,7 +254,7 @@ func (r *Runtime) launch() (*launcherClient, error) {
 		r.log.Error("the sandbox launcher died; starting another")
 		r.bury(l)
 	}
-	l, err := startLauncher(r.class, r.users, r.groups, r.weaker)
+	l, err := startLauncher(r.class, r.etc, r.users, r.groups, r.weaker)
 	if err != nil {
 		return nil, err
 	}

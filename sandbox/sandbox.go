@@ -85,7 +85,7 @@ func (s *Sandbox) open(ctx context.Context, spec Spec, out Streams, task []byte)
 	if err := s.connect(spec); err != nil {
 		return err
 	}
-	if err := s.fillStdin(spec.Stdin); err != nil {
+	if err := fillStdin(s.stdin, spec.Stdin); err != nil {
 		return err
 	}
 	if err := s.noteGrantedFUSE(); err != nil {

@@ -61,6 +61,33 @@ const (
 	rView
 )
 
+// script is the steps of one child of the launcher.
+type script struct {
+	*stepList
+	group control // of the steps that follow
+	off   control // groups that a test switched off
+
+	ruleFD   int // see the function
+	uid, gid int // of the task, in the launcher's namespace
+}
+
+// script begins one in the memory of the launcher's last, whose names are good until then.
+func (l *launcher) script(off control, then uintptr) *script {
+	if l.steps == nil {
+		l.steps = newStepList(l.im, then)
+	}
+	l.steps.reset(then)
+	return &script{stepList: l.steps, off: off}
+}
+
+// do appends a step, unless a test has switched its group off.
+func (s *script) do(name string, trap uintptr, args ...any) *step {
+	if s.off&s.group != 0 {
+		return &step{}
+	}
+	return s.add(name, trap, args...)
+}
+
 const plain = unix.MS_NOSUID | unix.MS_NODEV
 
 // write writes the script of one init: everything between clone3 and the wait
@@ -88,7 +115,7 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 	if req.Writable && !req.WritableProc {
 		s.readOnlyProc()
 	}
-	if req.Network != NetworkNone {
+	if !req.NoNetwork {
 		s.group = ctlNet
 		s.loopback()
 		s.group = 0
@@ -99,7 +126,7 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 	if req.Account != nil {
 		s.do("enter the account's user namespace", unix.SYS_SETNS, mounts[len(req.Mounts)], unix.CLONE_NEWUSER)
 	} else {
-		s.ownUserNamespace(*cmp.Or(req.User, &User{taskID, taskID}))
+		s.ownUserNamespace(*cmp.Or(req.User, &userIDs{taskID, taskID}))
 	}
 	s.dropPrivileges(l.lastCap, req)
 	s.group = ctlNoNewPrivs
@@ -187,7 +214,7 @@ func (s *script) setIDs(uid, gid int) {
 
 // ownUserNamespace puts the user into a namespace where it is the only one and owns
 // nothing: mounts, network and processes belong to the launcher's namespace.
-func (s *script) ownUserNamespace(inside User) {
+func (s *script) ownUserNamespace(inside userIDs) {
 	// Files in /proc/self belong to root while a process is not dumpable.
 	s.do("be dumpable for the maps", unix.SYS_PRCTL, unix.PR_SET_DUMPABLE, 1)
 	s.do("unshare the user namespace", unix.SYS_UNSHARE, unix.CLONE_NEWUSER)

@@ -16,20 +16,20 @@ import (
 const chmodCost = 2
 
 // changeMode serves a call of chmodCalls.
-func (b *broker) changeMode(ctx context.Context, c *cell, call notify.Call) error {
+func (b *broker) changeMode(ctx context.Context, call notify.Call) error {
 	request, err := b.readChmod(call)
 	if err != nil {
 		return err
 	}
-	return b.asCaller(ctx, c, call, request.Apply)
+	return b.asCaller(ctx, call, request.Apply)
 }
 
 // asCaller runs apply on a thread of its own. A file system that hangs keeps that thread, but not the broker's end.
-func (b *broker) asCaller(ctx context.Context, c *cell, call notify.Call, apply func(setgid.Caller) error) error {
+func (b *broker) asCaller(ctx context.Context, call notify.Call, apply func(setgid.Caller) error) error {
 	caller := setgid.Caller{
 		Thread:     int(call.Thread),
 		StillWaits: func() error { return b.listener.StillWaits(call) },
-		Become:     c.who.assume,
+		Become:     b.task.Become,
 	}
 	done := make(chan error, 1)
 	onThread(func() { done <- apply(caller) })

@@ -280,6 +280,15 @@ func (s Spec) normalize() (Spec, error) {
 	return s.withAccount()
 }
 
+// encodeTask returns the message for an init. With joined, stderr goes where stdout goes.
+func encodeTask(s Spec, joined bool) ([]byte, error) {
+	b := task{Command: s.Command, Env: s.Env, WorkDir: s.WorkDir, Joined: joined, Idle: s.Idle}.encode()
+	if len(b) > msgSize {
+		return nil, invalid("Command", "takes %d bytes with PATH's directories, at most %d", len(b), msgSize)
+	}
+	return b, nil
+}
+
 func validID(id string) error {
 	if id == "" || len(id) > 64 {
 		return invalid("ID", "%d characters, want 1 to 64 of a-z, 0-9 and -", len(id))

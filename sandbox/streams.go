@@ -246,13 +246,13 @@ func newStdin() (*os.File, error) {
 
 // fillStdin writes the input, past the position that the command shares, and
 // seals it.
-func (c *cell) fillStdin(input []byte) error {
+func fillStdin(stdin *os.File, input []byte) error {
 	var err error
 	if len(input) > 0 {
-		_, err = c.stdin.WriteAt(input, 0)
+		_, err = stdin.WriteAt(input, 0)
 	}
 	if err == nil {
-		_, err = unix.FcntlInt(c.stdin.Fd(), unix.F_ADD_SEALS, unix.F_SEAL_SEAL|unix.F_SEAL_SHRINK|unix.F_SEAL_GROW|unix.F_SEAL_WRITE)
+		_, err = unix.FcntlInt(stdin.Fd(), unix.F_ADD_SEALS, unix.F_SEAL_SEAL|unix.F_SEAL_SHRINK|unix.F_SEAL_GROW|unix.F_SEAL_WRITE)
 	}
 	if err != nil {
 		return fmt.Errorf("fill stdin: %w", err)

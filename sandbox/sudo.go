@@ -37,6 +37,13 @@ func wantsSudo(root *os.Root, name string) bool {
 	return err == nil && info.Mode().IsRegular() && info.Size() == 0 && hasMountPoint(dir, mountTarget{Target: name})
 }
 
+// runIfSudo does not return if this program was started as sudo.
+func runIfSudo() {
+	if isSudo() {
+		os.Exit(sudo(os.Args[1:]))
+	}
+}
+
 func isSudo() bool {
 	if len(os.Args) == 0 || path.Base(os.Args[0]) != "sudo" {
 		return false

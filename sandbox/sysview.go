@@ -44,7 +44,7 @@ type sysView struct {
 // sysViews are those of one launcher.
 type sysViews struct {
 	root  *os.Root // the launcher's, writable
-	owner User     // the launcher's IDs on the host
+	owner userIDs  // the launcher's IDs on the host
 	cpus  sysfiles.CPUs
 
 	mu      sync.Mutex // leaf
@@ -61,7 +61,7 @@ func sysDir(b *base) error {
 	return selfBind(b.at + "/sys")
 }
 
-func openSysViews(base *os.File, owner User) (*sysViews, error) {
+func openSysViews(base *os.File, owner userIDs) (*sysViews, error) {
 	cpus, err := sysfiles.HostCPUs()
 	if err != nil {
 		return nil, err

@@ -1,10 +1,8 @@
 package sandbox
 
 import (
-	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"syscall"
 	"unsafe"
 
@@ -23,10 +21,7 @@ import (
 // process ID and three descriptors. One of them keeps the groups locked, so that the
 // quotas that it lifts are never a successor's. In a list of processes it has the name
 // of the node's other heir, whose memory is not counted either.
-type undertaker struct {
-	im  *image
-	pid int
-}
+type undertaker struct{ process sharedClone }
 
 // What undertakerMain finds in the registers of its image.
 const (
@@ -54,9 +49,9 @@ func startUndertaker(q cgroup.Quotas) (*undertaker, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := &undertaker{im: im}
+	u := &undertaker{sharedClone{im: im}}
 	if err := u.start(q); err != nil {
-		u.bury()
+		u.process.close()
 		return nil, fmt.Errorf("start the process that kills sandboxes if the node dies: %w", err)
 	}
 	return u, nil
@@ -73,53 +68,24 @@ func (u *undertaker) start(q cgroup.Quotas) error {
 		return err
 	}
 	defer unix.Close(node)
-	s := newScript(u.im, 0, thenExit)
-	u.im.regs = [numRegs]uintptr{
+	im := u.process.im
+	s := newStepList(im, thenExit)
+	im.regs = [numRegs]uintptr{
 		regName: s.str("holdfast-heir"), regFile: s.str(q.File), regNone: s.str(q.None), regNoneSize: uintptr(len(q.None)),
 		regLock: uintptr(q.Lock), regNode: uintptr(node), regDir: uintptr(dir),
 	}
-	u.im.argv[argFreezerDir] = s.str(q.Freezer)
-	u.im.argv[argFreezerFile] = s.str("freezer.state")
-	u.im.argv[argThawed] = s.str(thawedV1)
-	u.im.argv[argMembersFile] = s.str("cgroup.procs")
-	// A signal would run this program's handlers in there, on this program's memory.
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	var all, before unix.Sigset_t
-	for i := range all.Val {
-		all.Val[i] = ^all.Val[i]
-	}
-	if err := unix.PthreadSigmask(unix.SIG_SETMASK, &all, &before); err != nil {
-		return err
-	}
-	stack := uintptr(unsafe.Pointer(&u.im.stack)) + unsafe.Sizeof(u.im.stack)
-	pid, e := cloned(cloneChild(unix.SYS_CLONE, unix.CLONE_VM, stack, 0, address(undertakerMain), u.im))
-	err = unix.PthreadSigmask(unix.SIG_SETMASK, &before, nil)
-	if e != 0 {
-		return e
-	}
-	u.pid = int(pid)
-	// It has its own copies of the descriptors from the start on.
-	return err
+	im.argv[argFreezerDir] = s.str(q.Freezer)
+	im.argv[argFreezerFile] = s.str("freezer.state")
+	im.argv[argThawed] = s.str(thawedV1)
+	im.argv[argMembersFile] = s.str("cgroup.procs")
+	return u.process.start(undertakerMain)
 }
 
 // end ends an undertaker that is not needed. There may be none.
 func (u *undertaker) end() {
 	if u != nil {
-		u.bury()
+		u.process.close()
 	}
-}
-
-func (u *undertaker) bury() {
-	if u.pid > 0 {
-		_ = unix.Kill(u.pid, unix.SIGKILL) // nobody else reaps it: the number is its own
-		for {
-			if _, err := unix.Wait4(u.pid, nil, unix.WALL, nil); !errors.Is(err, unix.EINTR) {
-				break
-			}
-		}
-	}
-	_ = unix.Munmap(unsafe.Slice((*byte)(unsafe.Pointer(u.im)), unsafe.Sizeof(*u.im)))
 }
 
 // undertakerMain waits for the node's end and then lifts the quota of every group.

@@ -131,7 +131,8 @@ func createImage(ctx context.Context, file string, size int64) error {
 // lockImage prevents a second mount, which would corrupt the file system. The loop
 // device keeps the open file, and so the lock, until the last mount is gone.
 func lockImage(ctx context.Context, image *os.File) error {
-	ctx, cancel := context.WithTimeout(ctx, startPatience)
+	const timeout = 30 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		if err := unix.Flock(int(image.Fd()), unix.LOCK_EX|unix.LOCK_NB); !errors.Is(err, unix.EWOULDBLOCK) {

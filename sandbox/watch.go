@@ -94,11 +94,8 @@ func (s *Sandbox) watch() {
 			s.result.NotEnforced = append(s.result.NotEnforced, "cpu_time")
 		}
 	}
-	if s.broker.refused.Load() {
-		s.result.Message = join(s.result.Message, fmt.Sprintf("it reached the limit of %d netlink sockets, which grows with its memory limit", s.broker.maxSockets.Load()))
-	}
-	if s.broker.refusedACL.Load() {
-		s.result.Message = join(s.result.Message, aclLimitMessage)
+	for _, refusal := range s.broker.refusals() {
+		s.result.Message = join(s.result.Message, refusal)
 	}
 	s.result.Message = join(s.result.Message, cut)
 	s.result.Message = join(s.result.Message, s.keep())

@@ -28,13 +28,13 @@ type request struct {
 	TmpBytes  int64         `json:"tmp_bytes,omitempty"`
 	OpenFiles int64         `json:"open_files,omitempty"` // this and the next as in Limits
 	Watches   int64         `json:"watches,omitempty"`
-	Network   Network       `json:"network,omitempty"`
-	Joins     bool          `json:"joins,omitempty"` // a network namespace that another attempt left, if it is as good as new
+	NoNetwork bool          `json:"no_network,omitempty"` // lo stays down
+	Joins     bool          `json:"joins,omitempty"`      // a network namespace that another attempt left, if it is as good as new
 	Off       control       `json:"off,omitempty"`
 	OwnerUID  uint32        `json:"owner_uid,omitempty"` // kindOwner: on-disk IDs to map to UID
 	OwnerGID  uint32        `json:"owner_gid,omitempty"`
 	OwnerRoot bool          `json:"owner_root,omitempty"` // kindOwner: map root, for the layers of an overlay
-	User      *User         `json:"user,omitempty"`
+	User      *userIDs      `json:"user,omitempty"`
 	Writable  bool          `json:"writable,omitempty"` // see Spec
 	Setuid    bool          `json:"setuid,omitempty"`   // it may set setuid bits: none of its files is visible on the host
 	Listener  int           `json:"listener,omitempty"` // see listenerFlags
@@ -185,33 +185,38 @@ const (
 	taskTerminal = 4 // stdin becomes the controlling terminal
 )
 
-// encodeTask lays out the message for an init: the head, then the work folder,
+// task is what an init is to run.
+type task struct {
+	Command, Env []string
+	WorkDir      string
+	Joined       bool // see taskJoined
+	Idle         bool
+}
+
+// encode lays out the message for an init: the head, then the working directory,
 // the candidates for the program, arguments and environment, each ended by NUL.
-// It is walked without copying.
-func encodeTask(s Spec, joined bool) ([]byte, error) {
-	cands := candidates(s.Command[0], s.Env)
+// It is walked without copying. An init refuses one of more than msgSize bytes.
+func (t task) encode() []byte {
+	cands := candidates(t.Command[0], t.Env)
 	flags := 0
-	if joined {
+	if t.Joined {
 		flags = taskJoined
 	}
-	if s.Idle {
+	if t.Idle {
 		flags |= taskIdle
 	}
 	b := make([]byte, taskHead, 4096)
-	for i, n := range []int{len(cands), len(s.Command), len(s.Env), 0, flags} {
+	for i, n := range []int{len(cands), len(t.Command), len(t.Env), 0, flags} {
 		binary.NativeEndian.PutUint32(b[4*i:], uint32(n))
 	}
-	b = append(append(b, s.WorkDir...), 0)
-	for _, list := range [][]string{cands, s.Command, s.Env} {
+	b = append(append(b, t.WorkDir...), 0)
+	for _, list := range [][]string{cands, t.Command, t.Env} {
 		for _, v := range list {
 			b = append(append(b, v...), 0)
 		}
 	}
-	if len(b) > msgSize {
-		return nil, invalid("Command", "takes %d bytes with PATH's directories, at most %d", len(b), msgSize)
-	}
 	binary.NativeEndian.PutUint32(b[12:], uint32(len(b)))
-	return b, nil
+	return b
 }
 
 // candidates lists the paths to try for a program, as execvp would.
