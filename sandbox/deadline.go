@@ -15,7 +15,7 @@ import (
 // Deadline is the moment until which a sandbox may run. The launcher enforces it, so it
 // holds even while this process is stopped. It is safe for concurrent use.
 type Deadline struct {
-	rt       *Runtime
+	machine  *machine
 	suspends bool
 	until    atomic.Int64 // ns of CLOCK_BOOTTIME
 	enforced atomic.Bool  // it has had a sandbox
@@ -25,7 +25,7 @@ type Deadline struct {
 // NewDeadline returns a deadline for Spec.Deadline, which has passed until it is Set. A sandbox
 // that reaches it is killed. With suspend it is frozen instead, if this machine has a freezer.
 func (r *Runtime) NewDeadline(suspend bool) *Deadline {
-	return &Deadline{rt: r, suspends: suspend && r.cgroups != nil && r.cgroups.CanFreeze()}
+	return &Deadline{machine: r.machine, suspends: suspend && r.cgroups != nil && r.cgroups.CanFreeze()}
 }
 
 // Suspends reports whether a sandbox is frozen at the deadline, and not killed.
@@ -39,7 +39,7 @@ func (d *Deadline) Set(until int64) {
 		d.lowered.Store(true)
 	}
 	if d.enforced.Load() {
-		d.rt.announceHold()
+		d.machine.announceHold()
 	}
 }
 
@@ -48,7 +48,7 @@ func (d *Deadline) Confirm() error {
 	if !d.lowered.Swap(false) {
 		return nil
 	}
-	return d.rt.fences.renew()
+	return d.machine.fences.renew()
 }
 
 // fence is a sandbox whose deadline a launcher enforces.
@@ -80,7 +80,7 @@ func (d *Deadline) enforce(l *launcherClient, group *cgroup.Group, init *os.File
 		return nil, nil
 	}
 	d.enforced.Store(true)
-	set := &d.rt.fences
+	set := &d.machine.fences
 	f := &fence{id: set.lastID.Add(1), deadline: d, launcher: l, kill: kill, sent: d.until.Load()}
 	req := request{Kind: kindFence, Fence: f.id, Until: f.sent}
 	var fds []int
@@ -112,7 +112,7 @@ func (d *Deadline) enforce(l *launcherClient, group *cgroup.Group, init *os.File
 	}
 	set.all[f.id] = f
 	if d.until.Load() != req.Until {
-		d.rt.announceHold()
+		d.machine.announceHold()
 	}
 	return f, nil
 }
@@ -124,7 +124,7 @@ func (f *fence) remove() {
 		return
 	}
 	f.removed.Do(func() {
-		set := &f.deadline.rt.fences
+		set := &f.deadline.machine.fences
 		set.mu.Lock()
 		delete(set.all, f.id)
 		set.mu.Unlock()

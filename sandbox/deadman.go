@@ -55,58 +55,64 @@ func (r *Runtime) ConfirmHold() error {
 	return r.tellDeadline(l)
 }
 
-func (r *Runtime) deadline() int64 { return max(r.holdUntil.Load(), r.outlastUntil.Load()) }
+func (m *machine) deadline() int64 { return max(m.holdUntil.Load(), m.outlastUntil.Load()) }
 
 // tellDeadline gives a launcher the current deadline.
-func (r *Runtime) tellDeadline(l *launcherClient) error {
-	r.holdMu.Lock()
-	defer r.holdMu.Unlock()
+func (m *machine) tellDeadline(l *launcherClient) error {
+	m.holdMu.Lock()
+	defer m.holdMu.Unlock()
 	// Until the launcher has answered, ConfirmHold must wait for this request.
-	r.sentUntil.Store(math.MaxInt64)
-	until := r.deadline()
+	m.sentUntil.Store(math.MaxInt64)
+	until := m.deadline()
 	if err := l.hold(until); err != nil {
 		return err
 	}
-	r.sentUntil.Store(until)
+	m.sentUntil.Store(until)
 	return nil
 }
 
-func (r *Runtime) sendHold() error {
-	r.mu.Lock()
-	l := r.launcher
-	r.mu.Unlock()
+func (m *machine) sendHold() error {
+	m.state.Lock()
+	l := m.launcher
+	m.state.Unlock()
 	if l == nil || !l.alive() {
 		return nil // launch tells the next one
 	}
-	if r.deadline() == 0 && r.sentUntil.Load() == 0 {
+	if m.deadline() == 0 && m.sentUntil.Load() == 0 {
 		return nil // there has never been a shared deadline
 	}
-	err := r.tellDeadline(l)
+	err := m.tellDeadline(l)
 	if err != nil && !l.alive() {
-		r.bury(l)
+		m.bury(l)
 	}
 	return err
 }
 
-func (r *Runtime) announceHold() {
+func (m *machine) announceHold() {
 	select {
-	case r.holdNews <- struct{}{}:
+	case m.holdNews <- struct{}{}:
 	default: // news is on its way already
 	}
 }
 
 // keepHold passes the deadline on to the launcher.
-func (r *Runtime) keepHold() {
+func (m *machine) keepHold() {
 	for {
 		select {
-		case <-r.holdNews:
-		case <-r.stopHold:
+		case <-m.holdNews:
+		case <-m.stopHold:
 			return
 		}
-		if err := errors.Join(r.fences.renew(), r.sendHold()); err != nil {
-			r.log.Warn("the sandboxes' hold was not extended", "error", err)
+		if err := errors.Join(m.fences.renew(), m.sendHold()); err != nil {
+			m.log.Warn("the sandboxes' hold was not extended", "error", err)
 		}
 	}
+}
+
+// endHold ends keepHold.
+func (m *machine) endHold() {
+	close(m.stopHold)
+	m.holding.Wait()
 }
 
 // hold sets the launcher's deadline, in nanoseconds of CLOCK_BOOTTIME, which

@@ -46,7 +46,7 @@ var (
 // and its launcher's life, so they end with the node and at the deadline of Extend.
 // It is safe for concurrent use.
 type GVisor struct {
-	rt      *Runtime
+	machine *machine
 	dir     string       // has runsc; "" if none was found
 	program AgentProgram // set by Try
 	worked  atomic.Bool  // a trial has succeeded, and program no longer changes
@@ -70,7 +70,7 @@ func NewGVisor(rt *Runtime, dir string) *GVisor {
 	if dir == "" {
 		dir = installedGVisor()
 	}
-	g := &GVisor{rt: rt, dir: dir, trial: errors.New("not tried"), ranges: newSlots(guestRanges), pids: newSpread(), living: map[*Guest]bool{}}
+	g := &GVisor{machine: rt.machine, dir: dir, trial: errors.New("not tried"), ranges: newSlots(guestRanges), pids: newSpread(), living: map[*Guest]bool{}}
 	g.ranges.next = rt.uidBase / defaultUIDCount % guestRanges // the nodes of one machine start apart
 	if dir == "" {
 		g.trial = errNoGVisor
@@ -118,7 +118,7 @@ func (g *GVisor) try(ctx context.Context, dir string) error {
 	if err := g.checkVersion(ctx); err != nil {
 		return err
 	}
-	if cannot := g.rt.host.cannotMap(firstGuestID, guestRanges*guestIDs); cannot != nil {
+	if cannot := g.machine.host.cannotMap(firstGuestID, guestRanges*guestIDs); cannot != nil {
 		return errors.New(cannot.Reason)
 	}
 	if err := g.provideProgram(dir + "/gvisor-agent"); err != nil {
@@ -309,7 +309,7 @@ func (g *GVisor) Close() {
 	g.keeping.Lock()
 	defer g.keeping.Unlock()
 	g.endKeeper()
-	if g.rt.stuck.Load() == 0 { // the keeper ends only after its last guest
+	if g.machine.stuck.Load() == 0 { // the keeper ends only after its last guest
 		g.running.Wait()
 	}
 	_ = os.Remove(g.program.Path) // there may be none

@@ -111,7 +111,7 @@ func (g *Guest) run(ctx context.Context, out Streams) error {
 		return err
 	}
 	if err := g.resetSevered(); err != nil {
-		g.runtime.rt.log.Warn("a restored sandbox's old connections are reset only once it writes to them", "sandbox", g.spec.ID, "error", err)
+		g.runtime.machine.log.Warn("a restored sandbox's old connections are reset only once it writes to them", "sandbox", g.spec.ID, "error", err)
 	}
 	status, first, err := g.request(ctx, agent.Request{Op: agent.OpRun, Run: g.runRequest(out)})
 	if first.NoDocker {
@@ -124,14 +124,14 @@ func (g *Guest) run(ctx context.Context, out Streams) error {
 }
 
 func (g *Guest) prepare() error {
-	rt := g.runtime.rt
-	if err := rt.Check(); err != nil {
+	m := g.runtime.machine
+	if err := m.check(); err != nil {
 		return err
 	}
 	if err := g.runtime.joinKeeper(g); err != nil {
 		return err
 	}
-	group, err := rt.cgroups.Create(fmt.Sprintf("%s_g%d", g.spec.ID, g.runtime.started.Add(1)), g.spec.Limits.anyIO())
+	group, err := m.cgroups.Create(fmt.Sprintf("%s_g%d", g.spec.ID, g.runtime.started.Add(1)), g.spec.Limits.anyIO())
 	if err != nil {
 		return err
 	}

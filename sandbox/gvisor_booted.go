@@ -96,7 +96,7 @@ func (g *Guest) complete(ctx context.Context, spec Spec, out Streams) error {
 	if g.kernelHasExited() { // a request to its agent would only time out
 		return errEnded
 	}
-	if err := errors.Join(g.runtime.require(), g.runtime.rt.Check()); err != nil {
+	if err := errors.Join(g.runtime.require(), g.runtime.machine.check()); err != nil {
 		return err
 	}
 	g.adopt(spec, out)

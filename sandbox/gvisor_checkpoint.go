@@ -150,6 +150,6 @@ func (g *Guest) resume() {
 	defer cancel()
 	err := errors.Join(g.limit(false), g.runsc(ctx, runscCommand(nil, "resume")))
 	if err != nil && g.alive.Err() == nil {
-		g.runtime.rt.log.Warn("a sandbox may not have resumed after a checkpoint", "sandbox", g.spec.ID, "error", err)
+		g.runtime.machine.log.Warn("a sandbox may not have resumed after a checkpoint", "sandbox", g.spec.ID, "error", err)
 	}
 }

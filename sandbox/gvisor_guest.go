@@ -262,10 +262,10 @@ func (g *Guest) dispose() {
 	}
 	close(g.done)
 	if group != nil && g.stuck {
-		g.runtime.rt.removeLater(g.spec.ID, group)
+		g.runtime.machine.removeLater(g.spec.ID, group)
 	} else if group != nil {
-		if err := g.runtime.rt.cgroups.Release(group); err != nil {
-			g.runtime.rt.log.Warn("a sandbox's cgroup was not removed", "sandbox", g.spec.ID, "error", err)
+		if err := g.runtime.machine.cgroups.Release(group); err != nil {
+			g.runtime.machine.log.Warn("a sandbox's cgroup was not removed", "sandbox", g.spec.ID, "error", err)
 		}
 	}
 	g.runtime.release(g)

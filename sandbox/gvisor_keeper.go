@@ -104,7 +104,7 @@ type keeper struct {
 
 // joinKeeper gives a guest the namespace of the living keeper. It starts one if necessary.
 func (g *GVisor) joinKeeper(guest *Guest) error {
-	launcher, err := g.rt.launch()
+	launcher, err := g.machine.launch()
 	if err != nil {
 		return err
 	}

@@ -40,9 +40,7 @@ func (r *Runtime) Prove(ctx context.Context) (Proof, error) {
 	if !errors.As(err, &cannot) {
 		return p, err
 	}
-	r.mu.Lock()
-	r.cannot = cannot
-	r.mu.Unlock()
+	r.refuseAll(cannot)
 	r.log.Error("the isolation self-test failed: no task will run", "reason", cannot.Reason)
 	return p, cannot
 }

@@ -69,21 +69,42 @@ const startPatience = 30 * time.Second
 
 // Runtime starts sandboxes on this machine. It is safe for concurrent use.
 type Runtime struct {
-	log       hclog.Logger
-	uidBase   int
-	uidCount  int
-	users     idMap
-	groups    idMap
-	host      hostFacts
-	weaker    []string // sorted; what host lacks and may lack
-	cgroups   *cgroup.Manager
-	class     class
-	etc       []string // Config.Etc
+	*machine
+
 	warmLeast int
-	warmSize  int     // at most; 0 is no pool
-	off       control // set by tests of this package alone
+	warmSize  int // at most; 0 is no pool
 	wg        sync.WaitGroup
 	closeOnce sync.Once
+
+	warmStarts, coldStarts atomic.Uint64
+	colds                  atomic.Uint64 // cells made for one attempt, for their names
+
+	networks networks
+
+	mu     sync.Mutex  // before machine.state
+	trial  volumeTrial // the latest
+	living map[string]*Sandbox
+	pool   *pool // from the first Start on
+	slots  slots
+}
+
+// machine is what both runtimes need of the host: its cgroups, the launcher with its
+// deadlines, and the cleanup after the node's death.
+type machine struct {
+	log      hclog.Logger
+	uidBase  int
+	uidCount int
+	users    idMap
+	groups   idMap
+	host     hostFacts
+	weaker   []string // sorted; what host lacks and may lack
+	cgroups  *cgroup.Manager
+	class    class
+	etc      []string // Config.Etc
+	off      control  // set by tests of this package alone
+
+	// launcherDied kills what lives in that launcher. It must not block.
+	launcherDied func(*launcherClient)
 
 	holdUntil atomic.Int64  // see Extend; 0 = never called
 	holdNews  chan struct{} // the deadline has changed
@@ -92,27 +113,19 @@ type Runtime struct {
 	holdMu       sync.Mutex   // orders the requests that tell the launcher the deadline; a leaf
 	sentUntil    atomic.Int64 // the launcher's deadline is no later than this
 
-	stopHold chan struct{} // closed by Close
+	stopHold chan struct{} // closed by endHold
 	holding  sync.WaitGroup
 
-	launching  sync.Mutex     // held while a launcher starts; before mu
+	launching  sync.Mutex     // held while a launcher starts; before Runtime.mu and state
 	burials    sync.WaitGroup // of dead launchers; joined with launching held, or by keepHold
 	undertaker *undertaker    // nil where nothing can run
 
-	warmStarts, coldStarts atomic.Uint64
-	colds                  atomic.Uint64 // cells made for one attempt, for their names
+	stuck  atomic.Int32 // sandboxes whose processes cannot die yet; see disposeLater
+	fences fences
 
-	stuck    atomic.Int32 // sandboxes whose processes cannot die yet; see disposeLater
-	networks networks
-	fences   fences
-
-	mu       sync.Mutex
+	state    sync.Mutex        // leaf
 	cannot   *ErrCannotIsolate // why nothing can run; nil when it can
-	trial    volumeTrial       // the latest
 	launcher *launcherClient
-	living   map[string]*Sandbox
-	pool     *pool // from the first Start on
-	slots    slots
 	closed   bool
 }
 
@@ -128,6 +141,23 @@ func newRuntime(cfg Config, off control) (*Runtime, error) {
 
 // newRuntimeOn is newRuntime on a machine that a test may make up.
 func newRuntimeOn(host hostFacts, cfg Config, off control) (*Runtime, error) {
+	m, err := newMachine(host, cfg, off)
+	if err != nil {
+		return nil, err
+	}
+	r := &Runtime{
+		machine:   m,
+		warmLeast: cfg.Warm,
+		warmSize:  max(cfg.WarmMax, cfg.Warm),
+		living:    map[string]*Sandbox{},
+		slots:     newSlots(m.uidCount),
+	}
+	m.start(cfg.CgroupParent, r.killAllOf)
+	return r, nil
+}
+
+// newMachine checks the configuration, and changes nothing on the host.
+func newMachine(host hostFacts, cfg Config, off control) (*machine, error) {
 	if err := validID(cfg.CgroupParent); err != nil {
 		return nil, fmt.Errorf("sandbox configuration: CgroupParent: %w", err)
 	}
@@ -165,71 +195,73 @@ func newRuntimeOn(host hostFacts, cfg Config, off control) (*Runtime, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
-	r := &Runtime{
-		log:       cfg.Logger.Named("sandbox"),
-		uidBase:   cfg.UIDBase,
-		uidCount:  cfg.UIDCount,
-		users:     users,
-		groups:    groups,
-		host:      host,
-		class:     cl,
-		etc:       cfg.Etc,
-		warmLeast: cfg.Warm,
-		warmSize:  cfg.WarmMax,
-		off:       off,
-		living:    map[string]*Sandbox{},
-		slots:     newSlots(cfg.UIDCount),
-		holdNews:  make(chan struct{}, 1),
-		stopHold:  make(chan struct{}),
+	return &machine{
+		log:      cfg.Logger.Named("sandbox"),
+		uidBase:  cfg.UIDBase,
+		uidCount: cfg.UIDCount,
+		users:    users,
+		groups:   groups,
+		host:     host,
+		class:    cl,
+		etc:      cfg.Etc,
+		off:      off,
+		holdNews: make(chan struct{}, 1),
+		stopHold: make(chan struct{}),
+	}, nil
+}
+
+// start must be followed by refuseLaunches, endHold and close, even if nothing can run.
+func (m *machine) start(parent string, launcherDied func(*launcherClient)) {
+	m.launcherDied = launcherDied
+	m.cannot = m.prepare(parent)
+	m.holding.Go(m.keepHold)
+	if m.cannot != nil {
+		m.log.Warn("this machine cannot run tasks", "ability", m.cannot.Ability, "reason", m.cannot.Reason, "remedy", m.cannot.Remedy)
 	}
-	r.cannot = r.prepare(cfg.CgroupParent)
-	r.holding.Go(r.keepHold)
-	if r.cannot != nil {
-		r.log.Warn("this machine cannot run tasks", "ability", r.cannot.Ability, "reason", r.cannot.Reason, "remedy", r.cannot.Remedy)
-	}
-	return r, nil
 }
 
 // prepare makes the parent groups and starts the launcher, or says why nothing
 // can run.
-func (r *Runtime) prepare(parent string) *ErrCannotIsolate {
-	if cannot := r.host.missing(); cannot != nil {
+func (m *machine) prepare(parent string) *ErrCannotIsolate {
+	if cannot := m.host.missing(); cannot != nil {
 		return cannot
 	}
-	m, err := cgroup.Open(r.host.controllers, parent)
+	manager, err := cgroup.Open(m.host.controllers, parent)
 	if err != nil {
 		return cannotCgroup(err)
 	}
-	r.cgroups = m
-	if r.host.swapAccount == unknown {
-		l := r.host.controllers[cgroup.Memory]
+	m.cgroups = manager
+	if m.host.swapAccount == unknown {
+		l := m.host.controllers[cgroup.Memory]
 		l.Base = filepath.Join(l.Base, "holdfast-"+parent)
-		r.host.swapAccount = swapAccounted(l)
-		if cannot := r.host.missing(); cannot != nil {
+		m.host.swapAccount = swapAccounted(l)
+		if cannot := m.host.missing(); cannot != nil {
 			return cannot
 		}
 	}
-	r.weaker = r.host.weaker()
-	for _, q := range r.host.quirks() {
-		r.log.Warn(q.Detail, "remedy", q.Remedy)
+	m.weaker = m.host.weaker()
+	for _, q := range m.host.quirks() {
+		m.log.Warn(q.Detail, "remedy", q.Remedy)
 	}
-	if r.off&ctlDebt == 0 {
-		if r.undertaker, err = startUndertaker(m.Quotas()); err != nil {
-			return &ErrCannotIsolate{Ability: "setup", Reason: err.Error(), Remedy: r.host.remedySetup()}
+	if m.off&ctlDebt == 0 {
+		if m.undertaker, err = startUndertaker(manager.Quotas()); err != nil {
+			return &ErrCannotIsolate{Ability: "setup", Reason: err.Error(), Remedy: m.host.remedySetup()}
 		}
 	}
-	if _, err := r.launch(); err != nil {
-		return r.host.cannotLaunch(err)
+	if _, err := m.launch(); err != nil {
+		return m.host.cannotLaunch(err)
 	}
 	return nil
 }
 
 // Check says whether sandboxes can be started; otherwise *ErrCannotIsolate.
-func (r *Runtime) Check() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.cannot != nil {
-		return r.cannot
+func (r *Runtime) Check() error { return r.check() }
+
+func (m *machine) check() error {
+	m.state.Lock()
+	defer m.state.Unlock()
+	if m.cannot != nil {
+		return m.cannot
 	}
 	return nil
 }
@@ -238,12 +270,12 @@ func (r *Runtime) Check() error {
 var ErrClosed = errors.New("the sandbox runtime is closed")
 
 // launch returns the living launcher; it starts a new one if the last died.
-func (r *Runtime) launch() (*launcherClient, error) {
-	r.launching.Lock()
-	defer r.launching.Unlock()
-	r.mu.Lock()
-	l, closed := r.launcher, r.closed
-	r.mu.Unlock()
+func (m *machine) launch() (*launcherClient, error) {
+	m.launching.Lock()
+	defer m.launching.Unlock()
+	m.state.Lock()
+	l, closed := m.launcher, m.closed
+	m.state.Unlock()
 	if closed {
 		return nil, ErrClosed
 	}
@@ -251,41 +283,91 @@ func (r *Runtime) launch() (*launcherClient, error) {
 		if l.alive() {
 			return l, nil
 		}
-		r.log.Error("the sandbox launcher died; starting another")
-		r.bury(l)
+		m.log.Error("the sandbox launcher died; starting another")
+		m.bury(l)
 	}
-	l, err := startLauncher(r.class, r.etc, r.users, r.groups, r.weaker)
+	l, err := startLauncher(m.class, m.etc, m.users, m.groups, m.weaker)
 	if err != nil {
 		return nil, err
 	}
 	// A deadline that has passed belongs to the last launcher's sandboxes; the
 	// next Extend reaches this one before anything may start in it.
-	if r.deadline() > bootNanos() {
-		if err := r.tellDeadline(l); err != nil {
+	if m.deadline() > bootNanos() {
+		if err := m.tellDeadline(l); err != nil {
 			l.Close()
 			return nil, err
 		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed {
+	m.state.Lock()
+	defer m.state.Unlock()
+	if m.closed {
 		l.Close()
 		return nil, ErrClosed
 	}
-	r.launcher = l
+	m.launcher = l
 	return l, nil
 }
 
 // bury ends a launcher that answers no more, and what lives in it. It does not wait:
 // as PID 1 a launcher is gone only after its last sandbox.
-func (r *Runtime) bury(l *launcherClient) {
+func (m *machine) bury(l *launcherClient) {
+	m.launcherDied(l)
+	m.burials.Go(l.Close)
+}
+
+// refuseAll makes check fail from now on.
+func (m *machine) refuseAll(why *ErrCannotIsolate) {
+	m.state.Lock()
+	defer m.state.Unlock()
+	m.cannot = why
+}
+
+// refuseLaunches makes launch fail with ErrClosed from now on.
+func (m *machine) refuseLaunches() {
+	m.state.Lock()
+	defer m.state.Unlock()
+	m.closed = true
+}
+
+func (m *machine) isClosed() bool {
+	m.state.Lock()
+	defer m.state.Unlock()
+	return m.closed
+}
+
+// close stops the launcher and removes the cgroups, once every sandbox is gone or stuck.
+func (m *machine) close() (err error) {
+	m.launching.Lock() // a start in flight notices closed
+	defer m.launching.Unlock()
+	stuck := m.stuck.Load()
+	if m.launcher != nil {
+		m.burials.Go(m.launcher.Close)
+	}
+	if stuck == 0 { // a launcher ends only after its last sandbox
+		m.burials.Wait()
+	}
+	m.undertaker.end()
+	if m.cgroups != nil {
+		err = m.cgroups.Close()
+	}
+	if stuck > 0 {
+		m.log.Warn("killed processes are stuck in a file system; the next start removes their cgroups", "sandboxes", stuck, "error", err)
+		return nil
+	}
+	return err
+}
+
+func (r *Runtime) livingSandboxes() []*Sandbox {
 	r.mu.Lock()
-	living := slices.Collect(maps.Values(r.living))
-	r.mu.Unlock()
-	for _, s := range living {
+	defer r.mu.Unlock()
+	return slices.Collect(maps.Values(r.living))
+}
+
+// killAllOf kills the sandboxes of a launcher.
+func (r *Runtime) killAllOf(l *launcherClient) {
+	for _, s := range r.livingSandboxes() {
 		s.force(l)
 	}
-	r.burials.Go(l.Close)
 }
 
 // RemoveStale kills and removes what a dead predecessor with the same
@@ -314,40 +396,17 @@ func (r *Runtime) RemoveStale() (int, error) {
 func (r *Runtime) Close() error {
 	var err error
 	r.closeOnce.Do(func() {
-		r.mu.Lock()
-		r.closed = true
-		living := make([]*Sandbox, 0, len(r.living))
-		for _, s := range r.living {
-			living = append(living, s)
-		}
-		r.mu.Unlock()
-		for _, s := range living {
+		r.refuseLaunches() // first, so that reserve adds no sandbox that is missed here
+		for _, s := range r.livingSandboxes() {
 			s.Kill(EndShutdown)
 		}
 		r.wg.Wait()
-		close(r.stopHold)
-		r.holding.Wait()
+		r.endHold()
 		if r.pool != nil { // nobody starts one any more
 			r.pool.close()
 		}
-		r.launching.Lock() // a start in flight notices closed
-		defer r.launching.Unlock()
-		stuck := r.stuck.Load()
-		if r.launcher != nil {
-			r.burials.Go(r.launcher.Close)
-		}
-		if stuck == 0 { // a launcher ends only after its last sandbox
-			r.burials.Wait()
-		}
 		r.networks.close()
-		r.undertaker.end()
-		if r.cgroups != nil {
-			err = r.cgroups.Close()
-		}
-		if stuck > 0 {
-			r.log.Warn("killed processes are stuck in a file system; the next start removes their cgroups", "sandboxes", stuck, "error", err)
-			err = nil
-		}
+		err = r.machine.close()
 	})
 	return err
 }
@@ -368,12 +427,13 @@ func (r *Runtime) reserve(ctx context.Context, s *Sandbox) error {
 			return err
 		}
 	}
-	switch {
-	case r.closed:
+	if r.isClosed() {
 		return ErrClosed
-	case r.cannot != nil:
-		return r.cannot
-	case r.living[s.id] != nil:
+	}
+	if err := r.check(); err != nil {
+		return err
+	}
+	if r.living[s.id] != nil {
 		return invalid("ID", "a sandbox %q is alive", s.id)
 	}
 	r.living[s.id] = s

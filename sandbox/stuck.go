@@ -87,7 +87,7 @@ func (s *Sandbox) disposeLater() {
 		defer r.stuck.Add(-1)
 		_ = waitGone(s.pidfd) // dispose reports an error
 		r.mu.Lock()
-		if r.closed {
+		if r.isClosed() {
 			r.mu.Unlock()
 			return // the next start removes its cgroups
 		}
@@ -131,19 +131,19 @@ func (g *Guest) awaitKernel() {
 }
 
 // removeLater removes the cgroups of a stuck guest once its processes are gone.
-func (r *Runtime) removeLater(id string, group *cgroup.Group) {
-	r.log.Warn(stuckWarning, "sandbox", id)
-	r.stuck.Add(1)
+func (m *machine) removeLater(id string, group *cgroup.Group) {
+	m.log.Warn(stuckWarning, "sandbox", id)
+	m.stuck.Add(1)
 	go func() {
 		for {
 			select {
 			case <-time.After(time.Second):
-			case <-r.stopHold:
+			case <-m.stopHold:
 				return // the next start removes them
 			}
 			if pids, _ := group.PIDs(); len(pids) == 0 {
 				_ = group.Remove() // likewise
-				r.stuck.Add(-1)
+				m.stuck.Add(-1)
 				return
 			}
 		}
