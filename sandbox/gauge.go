@@ -51,11 +51,11 @@ func startGauge(group *cgroup.Group, scratch func() (leastFreeBytes int64)) *gau
 }
 
 // stop returns when the gauge no longer reads the group by itself.
-func (g *gauge) stop() bool {
+func (g *gauge) stop() {
 	g.ticking.Lock()
 	defer g.ticking.Unlock()
 	g.stopped = true
-	return g.timer.Stop()
+	g.timer.Stop()
 }
 
 func (g *gauge) tick() {

@@ -3,7 +3,6 @@ package sandbox
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -101,7 +100,7 @@ func (g *Guest) watch(ctx context.Context, out Streams) {
 	for _, s := range g.streams {
 		go s.run()
 	}
-	go g.enforceTimes(ctx)
+	stopTimeLimits := enforceTimeLimits(ctx, g.spec.Limits, g.started, g.group.CPU, g.Kill)
 	var reporting sync.WaitGroup
 	reporting.Go(g.reportGrowth)
 	exited := make(chan *agent.Exit, 1)
@@ -113,6 +112,7 @@ func (g *Guest) watch(ctx context.Context, out Streams) {
 	g.mu.Unlock()
 	g.endedAlone = g.keeper.lives()
 	g.Kill(EndLost)
+	stopTimeLimits()
 	g.awaitEmpty()
 	g.status.Close()
 	reporting.Wait()
@@ -162,34 +162,6 @@ func (g *Guest) followStatus() *agent.Exit {
 
 // statusPause bounds the node's work for an agent that never stops reporting.
 const statusPause = time.Millisecond
-
-func (g *Guest) enforceTimes(ctx context.Context) {
-	const cpuPoll = 50 * time.Millisecond
-	limits := g.spec.Limits
-	var wall, cpu <-chan time.Time
-	if limits.WallTime > 0 {
-		wall = time.After(limits.WallTime - time.Since(g.started))
-	}
-	if limits.CPUTime > 0 {
-		cpu = time.Tick(cpuPoll)
-	}
-	for g.alive.Err() == nil {
-		select {
-		case <-g.alive.Done():
-		case <-wall:
-			g.Kill(EndTimeout)
-		case <-cpu:
-			if g.Load().CPU >= limits.CPUTime {
-				g.Kill(EndCPUTime)
-			}
-		case <-ctx.Done():
-			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				g.Kill(EndTimeout)
-			}
-			g.Kill(EndCancelled)
-		}
-	}
-}
 
 func (g *Guest) judge(exit *agent.Exit, why EndReason, use cgroup.Usage) Result {
 	limit := g.spec.Limits.MemoryBytes

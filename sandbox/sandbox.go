@@ -29,15 +29,16 @@ type Sandbox struct {
 	grantedFUSE fuseconn.Set // with containers: the host's file systems among its mounts
 
 	*cell
-	warm       bool // the cell came from the pool
-	noWarm     bool // one from the pool failed
-	streams    []*stream
-	late       lateoutput.Watcher
-	ending     Ending
-	files      io.WriteCloser // see Streams
-	stopTimers []func() bool
-	result     Result
-	gauge      *gauge
+	warm    bool // the cell came from the pool
+	noWarm  bool // one from the pool failed
+	streams []*stream
+	late    lateoutput.Watcher
+	ending  Ending
+	files   io.WriteCloser // see Streams
+	result  Result
+	gauge   *gauge
+
+	stopTimeLimits func()
 
 	taskRead atomic.Bool  // see requestExec
 	discards atomic.Int32 // running calls of discard

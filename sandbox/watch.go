@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"sync"
 	"syscall"
 	"time"
 
@@ -21,23 +22,8 @@ func (s *Sandbox) arm(ctx context.Context) {
 		st.w = s.late.Count(st.w)
 		go st.run()
 	}
-	if d := s.limits.WallTime; d > 0 {
-		s.stopTimers = append(s.stopTimers, time.AfterFunc(d-time.Since(s.started), func() { s.Kill(EndTimeout) }).Stop)
-	}
-	s.stopTimers = append(s.stopTimers, context.AfterFunc(ctx, func() {
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			s.Kill(EndTimeout)
-			return
-		}
-		s.Kill(EndCancelled)
-	}))
-	if s.limits.CPUTime > 0 {
-		stop, stopped := make(chan struct{}), make(chan struct{})
-		go func() { defer close(stopped); watchCPU(s.limits, s.group.CPU, s.Kill, stop) }()
-		s.stopTimers = append(s.stopTimers, func() bool { close(stop); <-stopped; return true })
-	}
+	s.stopTimeLimits = enforceTimeLimits(ctx, s.limits, s.started, s.group.CPU, s.Kill)
 	s.gauge = startGauge(s.group, s.lookAtScratch)
-	s.stopTimers = append(s.stopTimers, s.gauge.stop)
 	s.mu.Lock()
 	s.armed = true
 	why := s.why
@@ -70,9 +56,8 @@ func (s *Sandbox) watch() {
 		late.Stop()
 	}
 	wall := time.Since(s.started)
-	for _, stop := range s.stopTimers {
-		stop()
-	}
+	s.stopTimeLimits()
+	s.gauge.stop()
 	s.mu.Lock()
 	why := s.why
 	s.ended = true
@@ -126,6 +111,34 @@ func (s *Sandbox) watch() {
 		s.disposeLater()
 	}
 	s.rt.release(s)
+}
+
+// enforceTimeLimits calls kill at the limits of wall time and CPU time, and when ctx ends.
+// Once stop has returned, cpuTime is not called any more.
+func enforceTimeLimits(ctx context.Context, limits Limits, started time.Time, cpuTime func() (time.Duration, bool), kill func(EndReason)) (stop func()) {
+	var stops []func() bool
+	if limits.WallTime > 0 {
+		stops = append(stops, time.AfterFunc(limits.WallTime-time.Since(started), func() { kill(EndTimeout) }).Stop)
+	}
+	stops = append(stops, context.AfterFunc(ctx, func() {
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			kill(EndTimeout)
+			return
+		}
+		kill(EndCancelled)
+	}))
+	stopped := make(chan struct{})
+	var watching sync.WaitGroup
+	if limits.CPUTime > 0 {
+		watching.Go(func() { watchCPU(limits, cpuTime, kill, stopped) })
+	}
+	return func() {
+		for _, stop := range stops {
+			stop()
+		}
+		close(stopped)
+		watching.Wait()
+	}
 }
 
 // cpuWatchLeast bounds how often the CPU time is looked at, and so by how much
