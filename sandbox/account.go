@@ -97,12 +97,12 @@ type accountRequest struct {
 }
 
 // openAccount completes a request for a sandbox with an account, and returns its user namespace.
-func (c *cell) openAccount(req *request, g grants) (*os.File, error) {
+func (c *cell) openAccount(req *request, spec Spec) (*os.File, error) {
 	req.Account = &accountRequest{}
-	inside := *cmp.Or(g.user, &User{taskID, taskID})
-	if g.rootFS == "" && g.user == nil { // an image has its own accounts
+	inside := *cmp.Or(spec.User, &User{taskID, taskID})
+	if spec.RootFS == "" && spec.User == nil { // an image has its own accounts
 		inside = c.who.host
-		req.Account.Passwd, req.Account.Group = g.account.etcFiles(c.rt.users, c.rt.groups)
+		req.Account.Passwd, req.Account.Group = spec.Account.etcFiles(c.rt.users, c.rt.groups)
 	}
 	req.Account.UIDMap = c.rt.users.accountMap(c.who.host.UID, inside.UID)
 	req.Account.GIDMap = c.rt.groups.accountMap(c.who.host.GID, inside.GID)

@@ -50,45 +50,15 @@ type cell struct {
 	mountWarning string // see Sandbox.MountWarning
 }
 
-// grants is what a cell shows beside its own root.
-type grants struct {
-	program string
-	rootFS  string
-	mounts  []Mount
-	scratch *Scratch
-	secrets []Secret
-	network Network
-	owner   string
-	volume  *Volume
-	layers  []string // beneath volume
-	stdin   *os.File
-
-	overlay      *Overlay
-	writable     bool
-	nodePrograms bool
-	build        bool
-	user         *User
-	attachments  []Attachment
-	devices      *Devices
-	account      *HostAccount
-	containers   bool
-
-	secretsLater bool // mount SecretsFolder now, and fill it in fit
-}
-
-func (s Spec) grants() grants {
-	return grants{s.Program, s.RootFS, s.Mounts, s.Scratch, s.Secrets, s.Network, s.Owner, s.Volume, s.VolumeLayers, s.StdinFile, s.Overlay, s.Writable, s.NodePrograms, s.Build, s.User, s.Attachments, s.Devices, s.Account, s.Containers, false}
-}
-
-// none says whether there is nothing to attach.
-func (g grants) none() bool {
-	return len(g.mounts) == 0 && g.scratch == nil && len(g.secrets) == 0 && len(g.attachments) == 0
+// hasNothingToAttach says whether a warm cell has all the mounts that the spec needs.
+func (s Spec) hasNothingToAttach() bool {
+	return len(s.Mounts) == 0 && s.Scratch == nil && len(s.Secrets) == 0 && len(s.Attachments) == 0 && s.RootFS == ""
 }
 
 // newCell makes one; on error nothing is left.
-func (r *Runtime) newCell(ctx context.Context, name string, lim Limits, g grants) (*cell, error) {
-	c := &cell{rt: r, tmp: lim.TmpBytes}
-	err := c.open(ctx, name, lim, g)
+func (r *Runtime) newCell(ctx context.Context, name string, spec Spec) (*cell, error) {
+	c := &cell{rt: r, tmp: spec.Limits.TmpBytes}
+	err := c.open(ctx, name, spec)
 	if err != nil {
 		c.dispose()
 		return nil, err
@@ -96,7 +66,8 @@ func (r *Runtime) newCell(ctx context.Context, name string, lim Limits, g grants
 	return c, nil
 }
 
-func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) error {
+func (c *cell) open(ctx context.Context, name string, spec Spec) error {
+	lim := spec.Limits
 	err := lim.withinMachine()
 	if err != nil {
 		return err
@@ -104,36 +75,36 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	if c.uid, err = c.rt.takeUser(); err != nil {
 		return err
 	}
-	if c.who, err = c.rt.identityOf(c.uid, g); err != nil {
+	if c.who, err = c.rt.identityOf(c.uid, spec); err != nil {
 		return err
 	}
 	if c.l, err = c.rt.launch(); err != nil {
 		return err
 	}
-	req := request{Kind: kindSandbox, UID: c.who.uid, GID: c.who.gid, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: (*userIDs)(g.user), Writable: g.writable}
+	req := request{Kind: kindSandbox, UID: c.who.uid, GID: c.who.gid, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: (*userIDs)(spec.User), Writable: spec.Writable}
 	req.OpenFiles, req.Watches = lim.OpenFiles, lim.Watches
 	req.Listener = listenerFlags()
-	req.Setuid = g.writable && !slices.ContainsFunc(g.mounts, func(m Mount) bool { return m.Writable })
-	req.SetgidDirs = g.account != nil || hostUserOf(g.mounts) != (User{})
-	if g.containers {
+	req.Setuid = spec.Writable && !slices.ContainsFunc(spec.Mounts, func(m Mount) bool { return m.Writable })
+	req.SetgidDirs = spec.Account != nil || hostUserOf(spec.Mounts) != (User{})
+	if spec.Containers {
 		req.Namespaces = nestedNamespaces(lim.MemoryBytes)
-		g.devices = g.devices.withFUSE()
+		spec.Devices = spec.Devices.withFUSE()
 	}
-	granted, targets, err := c.openMounts(g)
+	granted, targets, err := c.openMounts(spec)
 	defer closeFiles(granted)
 	if err != nil {
 		return err
 	}
 	req.Mounts = targets
-	req.NoNetwork = g.network == NetworkNone
+	req.NoNetwork = spec.Network == NetworkNone
 	if c.view, err = c.l.sys.take(lim); err != nil {
 		return err
 	}
 	req.View = c.view.dir
-	if g.devices == nil {
-		err = c.takeGroup(name, lim, g.owner)
+	if spec.Devices == nil {
+		err = c.takeGroup(name, lim, spec.Owner)
 	} else {
-		err = c.takeConfinedGroup(name, lim, g.devices)
+		err = c.takeConfinedGroup(name, lim, spec.Devices)
 	}
 	if err != nil {
 		return err
@@ -152,14 +123,14 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 		return err
 	}
 	req.CgroupView = points
-	trees, err := c.openDeviceTrees(g.devices)
+	trees, err := c.openDeviceTrees(spec.Devices)
 	defer closeFiles(trees)
 	if err != nil {
 		return err
 	}
 	req.DeviceTrees = len(trees)
-	req.WritableProc = g.devices != nil && g.devices.WritableProc && c.rt.CanOpenProc()
-	if g.devices != nil && g.devices.GPU {
+	req.WritableProc = spec.Devices != nil && spec.Devices.WritableProc && c.rt.CanOpenProc()
+	if spec.Devices != nil && spec.Devices.GPU {
 		req.GPU = true
 		req.LockedBytes = min(uint64(lim.MemoryBytes), hardLimit(unix.RLIMIT_MEMLOCK))
 	}
@@ -167,23 +138,23 @@ func (c *cell) open(ctx context.Context, name string, lim Limits, g grants) erro
 	if err != nil {
 		return err
 	}
-	if g.stdin != nil {
-		streams[0] = g.stdin
+	if spec.StdinFile != nil {
+		streams[0] = spec.StdinFile
 	}
 	files := slices.Concat(streams, procs, shown, trees, granted)
-	if g.account != nil {
-		ns, err := c.openAccount(&req, g)
+	if spec.Account != nil {
+		ns, err := c.openAccount(&req, spec)
 		if err != nil {
 			return err
 		}
 		defer ns.Close()
 		files = append(files, ns)
 	}
-	c.network = g.network
-	if g.network != NetworkNone {
-		if ns := c.rt.networks.take(g.owner); ns != nil {
+	c.network = spec.Network
+	if spec.Network != NetworkNone {
+		if ns := c.rt.networks.take(spec.Owner); ns != nil {
 			defer ns.Close()
-			req.Joins, c.owner, files = true, g.owner, append(files, ns)
+			req.Joins, c.owner, files = true, spec.Owner, append(files, ns)
 		}
 	}
 	conn, pidfd, err := c.ask(ctx, req, files)
@@ -321,13 +292,13 @@ func (c *cell) explain(req request, e unix.Errno) error {
 	}
 }
 
-func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, err error) {
+func (c *cell) openGrants(spec Spec) (files []*os.File, targets []mountTarget, err error) {
 	owner := func(uid, gid uint32) (int, error) {
 		fd, _, err := c.l.call(request{Kind: kindOwner, UID: c.who.uid, GID: c.who.gid, OwnerUID: uid, OwnerGID: gid, AllGroups: c.rt.groups.shared}, nil)
 		return fd, err
 	}
-	for _, i := range mountOrder(g.mounts) {
-		m := g.mounts[i]
+	for _, i := range mountOrder(spec.Mounts) {
+		m := spec.Mounts[i]
 		if inFile := slices.ContainsFunc(targets, func(t mountTarget) bool { return !t.Dir && within(m.Target, t.Target) }); inFile {
 			return files, nil, badMountPoint(m.Target, unix.ENOTDIR)
 		}
@@ -338,36 +309,36 @@ func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, er
 		}
 		c.meets = c.meets || dir
 		files = append(files, os.NewFile(uintptr(fd), m.Source))
-		targets = append(targets, mountTarget{Target: m.Target, Dir: dir, Writable: m.Writable, Nested: outerOf(g.mounts, i) >= 0})
+		targets = append(targets, mountTarget{Target: m.Target, Dir: dir, Writable: m.Writable, Nested: outerOf(spec.Mounts, i) >= 0})
 	}
-	if files, targets, err = c.addAccountMounts(g, files, targets); err != nil {
+	if files, targets, err = c.addAccountMounts(spec, files, targets); err != nil {
 		return files, nil, err
 	}
-	if g.program != "" {
+	if spec.Program != "" {
 		f, err := openSelf(true)
 		if err != nil {
 			return files, nil, err
 		}
-		files, targets = append(files, f), append(targets, mountTarget{Target: g.program})
+		files, targets = append(files, f), append(targets, mountTarget{Target: spec.Program})
 	}
-	if len(g.secrets) > 0 || g.secretsLater {
+	if len(spec.Secrets) > 0 || spec.secretsLater {
 		f, err := openSecrets()
 		if err != nil {
 			return files, nil, err
 		}
 		files = append(files, f)
-		if g.secretsLater {
+		if spec.secretsLater {
 			c.secrets, err = retain(f)
 		} else {
-			err = fillSecrets(f, g.secrets, c.who.host)
+			err = fillSecrets(f, spec.Secrets, c.who.host)
 		}
 		if err != nil {
 			return files, nil, err
 		}
-		targets = append(targets, mountTarget{Target: secretsDir(g.build), Dir: true})
+		targets = append(targets, mountTarget{Target: secretsDir(spec.Build), Dir: true})
 	}
-	if g.scratch != nil {
-		bounds := *g.scratch
+	if spec.Scratch != nil {
+		bounds := *spec.Scratch
 		if c.rt.off&ctlTmp != 0 {
 			bounds.Bytes, bounds.Inodes = 0, 0 // none
 		}
@@ -376,7 +347,7 @@ func (c *cell) openGrants(g grants) (files []*os.File, targets []mountTarget, er
 			return files, nil, err
 		}
 		files = append(files, f)
-		targets = append(targets, mountTarget{Target: g.scratch.Target, Dir: true, Writable: true})
+		targets = append(targets, mountTarget{Target: spec.Scratch.Target, Dir: true, Writable: true})
 		if c.scratch, err = retain(f); err != nil {
 			return files, nil, err
 		}
@@ -406,23 +377,24 @@ func (c *cell) limit(lim Limits) error {
 
 // fit gives a warm cell what its spec asks for beyond the shape that it was
 // made in: limits, the size of /tmp and grants.
-func (c *cell) fit(ctx context.Context, lim Limits, g grants) error {
+func (c *cell) fit(ctx context.Context, spec Spec) error {
+	lim := spec.Limits
 	if err := c.limit(lim); err != nil {
 		return err
 	}
 	if c.secrets != nil {
-		if err := fillSecrets(c.secrets, g.secrets, c.who.host); err != nil {
+		if err := fillSecrets(c.secrets, spec.Secrets, c.who.host); err != nil {
 			return err
 		}
-		g.secrets = nil
+		spec.Secrets = nil
 	}
 	req := request{Kind: kindAttach, UID: c.who.uid, GID: c.who.gid, Off: c.rt.off}
 	if lim.TmpBytes != c.tmp {
 		req.TmpBytes = lim.TmpBytes
-	} else if g.none() && g.rootFS == "" {
+	} else if spec.hasNothingToAttach() {
 		return nil
 	}
-	files, targets, err := c.openMounts(g)
+	files, targets, err := c.openMounts(spec)
 	defer closeFiles(files)
 	if err != nil {
 		return err

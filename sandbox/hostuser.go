@@ -160,10 +160,10 @@ type identity struct {
 }
 
 // identityOf returns the identity for a slot of the range, or that of a host user if the grants have one.
-func (r *Runtime) identityOf(slot int, g grants) (identity, error) {
-	who := identity{host: hostUserOf(g.mounts)}
-	if g.account != nil {
-		who = identity{host: g.account.user(), groups: g.account.supplementary()}
+func (r *Runtime) identityOf(slot int, spec Spec) (identity, error) {
+	who := identity{host: hostUserOf(spec.Mounts)}
+	if spec.Account != nil {
+		who = identity{host: spec.Account.user(), groups: spec.Account.supplementary()}
 	} else if who.host == (User{}) {
 		id := uint32(r.uidBase + slot)
 		return identity{host: User{id, id}, uid: slot, gid: slot}, nil

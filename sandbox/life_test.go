@@ -330,7 +330,7 @@ func TestFailedSetupIsExplained(t *testing.T) {
 // must not reach the launcher.
 func TestInitLeadsItsGroup(t *testing.T) {
 	r := testRuntime(t, 0)
-	c, err := r.newCell(t.Context(), "group", defaultShape, grants{})
+	c, err := r.newCell(t.Context(), "group", Spec{Limits: defaultShape})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -103,17 +103,17 @@ type stage struct {
 }
 
 // addVolumes adds the mounts of Spec.Volume and Spec.Overlay to those of the grants.
-func (c *cell) addVolumes(g grants, files []*os.File, targets []mountTarget) ([]*os.File, []mountTarget, error) {
+func (c *cell) addVolumes(spec Spec, files []*os.File, targets []mountTarget) ([]*os.File, []mountTarget, error) {
 	s := &stage{user: c.who.host, volumes: map[*Volume]string{}, files: files, targets: targets}
 	mapping := -1
-	if g.overlay != nil || len(g.layers) > 0 {
+	if spec.Overlay != nil || len(spec.VolumeLayers) > 0 {
 		var err error
 		if mapping, _, err = c.l.call(request{Kind: kindOwner, UID: c.who.uid, GID: c.who.gid, OwnerRoot: true}, nil); err != nil {
 			return files, nil, err
 		}
 		defer unix.Close(mapping)
 	}
-	if g.writable {
+	if spec.Writable {
 		var err error
 		if s.sudo, err = openSelf(true); err != nil { // only in the node's own mount namespace
 			return files, nil, err
@@ -121,23 +121,23 @@ func (c *cell) addVolumes(g grants, files []*os.File, targets []mountTarget) ([]
 		defer s.sudo.Close()
 	}
 	done := make(chan error)
-	onThread(func() { done <- s.build(g, mapping) })
+	onThread(func() { done <- s.build(spec, mapping) })
 	if err := <-done; err != nil {
 		return s.files, nil, fmt.Errorf("mount the writable directories: %w", err)
 	}
 	return s.files, s.targets, nil
 }
 
-func (s *stage) build(g grants, mapping int) error {
+func (s *stage) build(spec Spec, mapping int) error {
 	if err := s.enter(); err != nil {
 		return err
 	}
-	if g.build {
-		if err := s.addBuildDir(g.overlay.Volume, mapping); err != nil {
+	if spec.Build {
+		if err := s.addBuildDir(spec.Overlay.Volume, mapping); err != nil {
 			return err
 		}
 	}
-	v := g.volume
+	v := spec.Volume
 	if v != nil {
 		dir, err := s.attachVolume(v)
 		if err = cmp.Or(err, v.handOver(volumeFiles, s.user)); err != nil {
@@ -147,8 +147,8 @@ func (s *stage) build(g grants, mapping int) error {
 			return err
 		}
 		files := dir + "/" + volumeFiles
-		if len(g.layers) > 0 {
-			if files, err = s.addVolumeLayers(v, dir, g.layers, mapping); err != nil {
+		if len(spec.VolumeLayers) > 0 {
+			if files, err = s.addVolumeLayers(v, dir, spec.VolumeLayers, mapping); err != nil {
 				return err
 			}
 		}
@@ -157,10 +157,10 @@ func (s *stage) build(g grants, mapping int) error {
 		}
 	}
 	tmpInTree := false
-	if g.overlay != nil {
-		v = g.overlay.Volume
+	if spec.Overlay != nil {
+		v = spec.Overlay.Volume
 		var err error
-		if tmpInTree, err = g.overlay.prepareTmp(g.writable); err != nil {
+		if tmpInTree, err = spec.Overlay.prepareTmp(spec.Writable); err != nil {
 			return err
 		}
 	}
@@ -169,10 +169,10 @@ func (s *stage) build(g grants, mapping int) error {
 			return err
 		}
 	}
-	if g.overlay == nil {
+	if spec.Overlay == nil {
 		return nil
 	}
-	return s.addOverlay(g, mapping, tmpInTree)
+	return s.addOverlay(spec, mapping, tmpInTree)
 }
 
 func (s *stage) enter() error {
@@ -294,10 +294,10 @@ func (s *stage) prepareTreeTmp(merged *os.Root, build bool) error {
 	return nil
 }
 
-func (s *stage) addOverlay(g grants, mapping int, tmpInTree bool) error {
-	v, layers := g.overlay.Volume, g.overlay.Layers
-	if g.writable {
-		image, err := rootLayers(g.rootFS)
+func (s *stage) addOverlay(spec Spec, mapping int, tmpInTree bool) error {
+	v, layers := spec.Overlay.Volume, spec.Overlay.Layers
+	if spec.Writable {
+		image, err := rootLayers(spec.RootFS)
 		if err != nil {
 			return err
 		}
@@ -314,19 +314,19 @@ func (s *stage) addOverlay(g grants, mapping int, tmpInTree bool) error {
 		return err
 	}
 	if tmpInTree {
-		if err := s.prepareTreeTmp(v.merged, g.build); err != nil {
+		if err := s.prepareTreeTmp(v.merged, spec.Build); err != nil {
 			return err
 		}
 	}
-	if g.writable {
-		return s.addRoot(tree, v.merged, g, tmpInTree)
+	if spec.Writable {
+		return s.addRoot(tree, v.merged, spec, tmpInTree)
 	}
 	if tmpInTree {
 		if err := s.export(tree+"/tmp", mountTarget{Target: "/tmp", Dir: true}); err != nil {
 			return err
 		}
 	}
-	for _, dir := range g.overlay.Dirs {
+	for _, dir := range spec.Overlay.Dirs {
 		m := mountTarget{Target: dir, Dir: true}
 		if err := makeMountPoint(v.merged, m); err != nil {
 			return err
@@ -383,9 +383,9 @@ func (s *stage) actAsUser() error {
 }
 
 // addRoot makes the merged tree the sandbox's root, with every mount point that it needs.
-func (s *stage) addRoot(tree string, merged *os.Root, g grants, ownTmp bool) error {
+func (s *stage) addRoot(tree string, merged *os.Root, spec Spec, ownTmp bool) error {
 	carried, sudo := carriedDirs, sudoPath
-	if g.nodePrograms {
+	if spec.NodePrograms {
 		carried = slices.Concat(carriedDirs, NodeSkeleton().mountPoints())
 		sudo = nodeSudoPath
 	}
@@ -402,15 +402,15 @@ func (s *stage) addRoot(tree string, merged *os.Root, g grants, ownTmp bool) err
 			return err
 		}
 	}
-	for _, dir := range g.overlay.Dirs {
+	for _, dir := range spec.Overlay.Dirs {
 		_ = merged.MkdirAll(dir[1:], 0o755) // whatever the user put in its place stays
 	}
-	if !g.build && wantsSudo(merged, sudo) {
+	if !spec.Build && wantsSudo(merged, sudo) {
 		if err := s.addSudo(sudo); err != nil {
 			return err
 		}
 	}
-	return s.export(tree, mountTarget{Root: true, NodePrograms: g.nodePrograms, OwnTmp: ownTmp})
+	return s.export(tree, mountTarget{Root: true, NodePrograms: spec.NodePrograms, OwnTmp: ownTmp})
 }
 
 func (s *stage) addSudo(target string) error {

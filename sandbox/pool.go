@@ -163,7 +163,7 @@ func (p *pool) fill(ctx context.Context, made int) int {
 		}
 		made++
 		// No ID has an underscore: the names of cold ones cannot meet these.
-		c, err := p.rt.newCell(ctx, fmt.Sprintf("warm_%d", made), p.nextShape(), grants{owner: p.rt.networks.settled(), secretsLater: spare})
+		c, err := p.rt.newCell(ctx, fmt.Sprintf("warm_%d", made), Spec{Limits: p.nextShape(), Owner: p.rt.networks.settled(), secretsLater: spare})
 		if err != nil {
 			if ctx.Err() == nil {
 				p.rt.log.Warn("no warm sandbox; tasks start cold", "error", err)

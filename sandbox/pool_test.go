@@ -121,7 +121,7 @@ func TestPoolFailureStartsCold(t *testing.T) {
 
 // The Go runtime preempts goroutines with SIGURG, most often on a busy machine.
 func TestSignalsDoNotDiscardAWarmSandbox(t *testing.T) {
-	c, err := testRuntime(t, 0).newCell(t.Context(), "warm_1", defaultShape, grants{})
+	c, err := testRuntime(t, 0).newCell(t.Context(), "warm_1", Spec{Limits: defaultShape})
 	mustDo(t, err)
 	defer c.dispose()
 	runtime.LockOSThread()

@@ -145,18 +145,18 @@ func replaceFile(root *os.Root, name, text string) error {
 }
 
 // openMounts is openGrants with the volumes, followed by the root file system if there is one.
-func (c *cell) openMounts(g grants) ([]*os.File, []mountTarget, error) {
-	files, targets, err := c.openGrants(g)
-	if err == nil && (g.volume != nil || g.overlay != nil) {
-		files, targets, err = c.addVolumes(g, files, targets)
+func (c *cell) openMounts(spec Spec) ([]*os.File, []mountTarget, error) {
+	files, targets, err := c.openGrants(spec)
+	if err == nil && (spec.Volume != nil || spec.Overlay != nil) {
+		files, targets, err = c.addVolumes(spec, files, targets)
 	}
-	if err == nil && len(g.attachments) > 0 {
-		files, targets, err = c.addAttachments(g.attachments, files, targets)
+	if err == nil && len(spec.Attachments) > 0 {
+		files, targets, err = c.addAttachments(spec.Attachments, files, targets)
 	}
-	if err != nil || g.rootFS == "" || g.writable {
+	if err != nil || spec.RootFS == "" || spec.Writable {
 		return files, targets, err
 	}
-	root, err := c.openRootFS(g.rootFS, targets)
+	root, err := c.openRootFS(spec.RootFS, targets)
 	if err != nil {
 		return files, nil, fmt.Errorf("mount the image: %w", err)
 	}

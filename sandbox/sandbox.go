@@ -119,13 +119,13 @@ func (s *Sandbox) openCell(ctx context.Context, spec Spec) error {
 	if s.warm = s.cell != nil; !s.warm {
 		var err error
 		name := fmt.Sprintf("%s_c%d", spec.ID, s.rt.colds.Add(1)) // the ID may come again, while another attempt has the group
-		if s.cell, err = s.rt.newCell(ctx, name, spec.Limits, spec.grants()); err == nil {
+		if s.cell, err = s.rt.newCell(ctx, name, spec); err == nil {
 			s.owner = spec.Owner
 		}
 		return err
 	}
 	s.owner = spec.Owner
-	return s.fit(ctx, spec.Limits, spec.grants())
+	return s.fit(ctx, spec)
 }
 
 // undo takes back a failed open; another may follow.

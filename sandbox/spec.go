@@ -108,7 +108,8 @@ type Spec struct {
 	// sandbox starts either way. Both functions run in its network namespace.
 	Gateway func(*Gateway, error) `json:"-"`
 
-	beforeTask func(pid int) error // gets the command's process while it waits; see Trace
+	beforeTask   func(pid int) error // gets the command's process while it waits; see Trace
+	secretsLater bool                // of the pool: mount SecretsFolder now, and fill it when the task comes
 }
 
 // Scratch is a private writable folder, empty at the start and gone at the end.

@@ -48,15 +48,15 @@ type accountTree struct {
 
 // addAccountMounts adds the submounts and the covers of hidden directories to the open grants.
 // It returns all open files, also with an error.
-func (c *cell) addAccountMounts(g grants, granted []*os.File, places []mountTarget) (files []*os.File, targets []mountTarget, err error) {
-	if g.account == nil || len(g.mounts) == 0 {
+func (c *cell) addAccountMounts(spec Spec, granted []*os.File, places []mountTarget) (files []*os.File, targets []mountTarget, err error) {
+	if spec.Account == nil || len(spec.Mounts) == 0 {
 		return granted, places, nil
 	}
-	tree := &accountTree{account: g.account}
-	for at, i := range mountOrder(g.mounts) {
-		tree.mounts = append(tree.mounts, openedMount{places[at], granted[at], g.mounts[i].Source})
+	tree := &accountTree{account: spec.Account}
+	for at, i := range mountOrder(spec.Mounts) {
+		tree.mounts = append(tree.mounts, openedMount{places[at], granted[at], spec.Mounts[i].Source})
 	}
-	err = tree.complete(g.mounts)
+	err = tree.complete(spec.Mounts)
 	for _, m := range tree.mounts {
 		files = append(files, m.file)
 		targets = append(targets, m.mountTarget)
