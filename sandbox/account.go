@@ -87,30 +87,22 @@ func (a *HostAccount) call(f func() error) error {
 	})
 }
 
-// accountRequest is what the launcher knows of a HostAccount.
-type accountRequest struct {
-	Groups []uint32 `json:"groups,omitempty"` // the supplementary ones, in the launcher's namespace
-	UIDMap string   `json:"uid_map"`
-	GIDMap string   `json:"gid_map"`
-	Passwd string   `json:"passwd,omitempty"` // this and the next cover those of /etc
-	Group  string   `json:"group,omitempty"`
-}
-
 // openAccount completes a request for a sandbox with an account, and returns its user namespace.
-func (c *cell) openAccount(req *request, spec Spec) (*os.File, error) {
-	req.Account = &accountRequest{}
+func (c *cell) openAccount(req *sandboxRequest, spec Spec) (*os.File, error) {
+	req.Account = &accountSetup{}
 	inside := *cmp.Or(spec.User, &User{taskID, taskID})
 	if spec.RootFS == "" && spec.User == nil { // an image has its own accounts
 		inside = c.who.host
 		req.Account.Passwd, req.Account.Group = spec.Account.etcFiles(c.rt.users, c.rt.groups)
 	}
-	req.Account.UIDMap = c.rt.users.accountMap(c.who.host.UID, inside.UID)
-	req.Account.GIDMap = c.rt.groups.accountMap(c.who.host.GID, inside.GID)
+	namespace := &accountRequest{As: req.As}
+	namespace.UIDMap = c.rt.users.accountMap(c.who.host.UID, inside.UID)
+	namespace.GIDMap = c.rt.groups.accountMap(c.who.host.GID, inside.GID)
 	for _, group := range c.who.groups {
 		gid, _ := c.rt.groups.inside(group) // identityOf has checked it
 		req.Account.Groups = append(req.Account.Groups, uint32(gid))
 	}
-	fd, _, err := c.l.call(request{Kind: kindAccount, UID: req.UID, GID: req.GID, Account: req.Account}, nil)
+	fd, _, err := c.l.call(request{Account: namespace}, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -119,21 +111,21 @@ func (c *cell) openAccount(req *request, spec Spec) (*os.File, error) {
 
 // accountNamespace makes the user namespace of a sandbox with an account. An init cannot
 // do that itself, because only a process in the parent namespace may map several groups.
-func (l *launcher) accountNamespace(req request) (int, error) {
-	if req.Account == nil || req.UID <= 0 || req.GID <= 0 {
+func (l *launcher) accountNamespace(req *accountRequest) (int, error) {
+	if !req.As.valid() {
 		return -1, errors.New("a request for an account's namespace has no account")
 	}
 	write := func(sock int) ([]string, error) {
 		s := l.script(0, thenHold)
 		s.do("keep the socket", unix.SYS_DUP3, sock, initSock, unix.O_CLOEXEC)
-		s.setIDs(req.UID, req.GID) // the kernel counts processes and watches for a namespace's creator
+		s.setIDs(req.As.UID, req.As.GID) // the kernel counts processes and watches for a namespace's creator
 		s.do("unshare the user namespace", unix.SYS_UNSHARE, unix.CLONE_NEWUSER)
 		s.do("say that it stands", unix.SYS_WRITE, initSock, "x", 1)
 		return s.end()
 	}
 	fd := -1
 	err := l.withHolder(0, write, func(proc string) (err error) {
-		for _, file := range [][2]string{{"uid_map", req.Account.UIDMap}, {"setgroups", "deny"}, {"gid_map", req.Account.GIDMap}} {
+		for _, file := range [][2]string{{"uid_map", req.UIDMap}, {"setgroups", "deny"}, {"gid_map", req.GIDMap}} {
 			if err := os.WriteFile(proc+"/"+file[0], []byte(file[1]), 0); err != nil {
 				return err
 			}
@@ -178,7 +170,7 @@ func (l *launcher) withHolder(flags uint64, write func(sock int) ([]string, erro
 }
 
 // account comes before the grants, whose mount points are looked up with its groups.
-func (s *script) account(a *accountRequest) {
+func (s *script) account(a *accountSetup) {
 	if a == nil {
 		return
 	}

@@ -120,7 +120,7 @@ func (s *stage) makeInnerMountPoint(dir, outer, target string) error {
 
 // addAttachments adds to the other mounts of a native sandbox.
 func (c *cell) addAttachments(attachments []Attachment, files []*os.File, targets []mountTarget) ([]*os.File, []mountTarget, error) {
-	mapping, _, err := c.l.call(request{Kind: kindOwner, UID: c.who.uid, GID: c.who.gid, OwnerRoot: true}, nil)
+	mapping, _, err := c.l.call(request{Owner: &ownerRequest{As: c.who.inside, Root: true}}, nil)
 	if err != nil {
 		return files, nil, err
 	}

@@ -81,7 +81,7 @@ func (c *cell) open(ctx context.Context, name string, spec Spec) error {
 	if c.l, err = c.rt.launch(); err != nil {
 		return err
 	}
-	req := request{Kind: kindSandbox, UID: c.who.uid, GID: c.who.gid, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: (*userIDs)(spec.User), Writable: spec.Writable}
+	req := &sandboxRequest{As: c.who.inside, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: (*userIDs)(spec.User), Writable: spec.Writable}
 	req.OpenFiles, req.Watches = lim.OpenFiles, lim.Watches
 	req.Listener = listenerFlags()
 	req.Setuid = spec.Writable && !slices.ContainsFunc(spec.Mounts, func(m Mount) bool { return m.Writable })
@@ -141,23 +141,25 @@ func (c *cell) open(ctx context.Context, name string, spec Spec) error {
 	if spec.StdinFile != nil {
 		streams[0] = spec.StdinFile
 	}
-	files := slices.Concat(streams, procs, shown, trees, granted)
+	files := initFiles[*os.File]{Streams: streams, Cgroups: procs, CgroupView: shown, DeviceTrees: trees, Mounts: granted}
 	if spec.Account != nil {
-		ns, err := c.openAccount(&req, spec)
+		ns, err := c.openAccount(req, spec)
 		if err != nil {
 			return err
 		}
 		defer ns.Close()
-		files = append(files, ns)
+		files.Account = []*os.File{ns}
 	}
 	c.network = spec.Network
 	if spec.Network != NetworkNone {
 		if ns := c.rt.networks.take(spec.Owner); ns != nil {
 			defer ns.Close()
-			req.Joins, c.owner, files = true, spec.Owner, append(files, ns)
+			req.Joins = true
+			c.owner = spec.Owner
+			files.Network = []*os.File{ns}
 		}
 	}
-	conn, pidfd, err := c.ask(ctx, req, files)
+	conn, pidfd, err := c.ask(ctx, request{Sandbox: req}, files.pack(req))
 	c.conn = conn
 	if pidfd >= 0 {
 		c.pidfd = os.NewFile(uintptr(pidfd), "init")
@@ -254,7 +256,7 @@ func (c *cell) readReady(conn *os.File, req request) error {
 		c.broker.listen(fd)
 		rep, fd, err = receive(conn)
 	}
-	if err == nil && rep.Kind == reportCommand && fd >= 0 && req.Kind == kindSandbox {
+	if err == nil && rep.Kind == reportCommand && fd >= 0 && req.Sandbox != nil {
 		c.command = os.NewFile(uintptr(fd), "command")
 		return nil
 	}
@@ -265,20 +267,19 @@ func (c *cell) readReady(conn *os.File, req request) error {
 	case err != nil:
 		return fmt.Errorf("set the sandbox up: %w", err)
 	case rep.Kind == reportSetup:
-		req.Step = int(rep.Step)
-		return c.explain(req, unix.Errno(rep.Errno))
+		return c.explain(req, int(rep.Step), unix.Errno(rep.Errno))
 	case rep.Kind == reportExecFailed:
 		return fmt.Errorf("set the sandbox up: %s", startFailure(rep))
-	case rep.Kind != reportReady || req.Kind == kindSandbox:
+	case rep.Kind != reportReady || req.Sandbox != nil:
 		return fmt.Errorf("set the sandbox up: unexpected report %d", rep.Kind)
 	}
 	return nil
 }
 
 // explain makes the error for a step that failed.
-func (c *cell) explain(req request, e unix.Errno) error {
-	step := fmt.Sprintf("step %d", req.Step)
-	req.Explain = true
+func (c *cell) explain(req request, number int, e unix.Errno) error {
+	step := fmt.Sprintf("step %d", number)
+	req.Explain = &number
 	if _, a, err := c.l.call(req, nil); err == nil && a.Step != "" {
 		step = a.Step
 	}
@@ -294,7 +295,8 @@ func (c *cell) explain(req request, e unix.Errno) error {
 
 func (c *cell) openGrants(spec Spec) (files []*os.File, targets []mountTarget, err error) {
 	owner := func(uid, gid uint32) (int, error) {
-		fd, _, err := c.l.call(request{Kind: kindOwner, UID: c.who.uid, GID: c.who.gid, OwnerUID: uid, OwnerGID: gid, AllGroups: c.rt.groups.shared}, nil)
+		req := &ownerRequest{As: c.who.inside, OnDisk: userIDs{UID: uid, GID: gid}, AllGroups: c.rt.groups.shared}
+		fd, _, err := c.l.call(request{Owner: req}, nil)
 		return fd, err
 	}
 	for _, i := range mountOrder(spec.Mounts) {
@@ -388,7 +390,7 @@ func (c *cell) fit(ctx context.Context, spec Spec) error {
 		}
 		spec.Secrets = nil
 	}
-	req := request{Kind: kindAttach, UID: c.who.uid, GID: c.who.gid, Off: c.rt.off}
+	req := &attachRequest{As: c.who.inside, Off: c.rt.off}
 	if lim.TmpBytes != c.tmp {
 		req.TmpBytes = lim.TmpBytes
 	} else if spec.hasNothingToAttach() {
@@ -400,7 +402,7 @@ func (c *cell) fit(ctx context.Context, spec Spec) error {
 		return err
 	}
 	req.Mounts = targets
-	conn, _, err := c.ask(ctx, req, append([]*os.File{c.pidfd}, files...))
+	conn, _, err := c.ask(ctx, request{Attach: req}, append([]*os.File{c.pidfd}, files...))
 	if conn != nil {
 		conn.Close()
 	}

@@ -187,7 +187,7 @@ func (c *launcherClient) call(req request, fds []int) (int, answer, error) {
 		return -1, a, fmt.Errorf("%w: %w", errLauncherDied, err)
 	}
 	fd, err := c.receive(&a)
-	if err == nil && fd < 0 && !req.Explain && (req.Kind == kindSandbox || req.Kind == kindOwner) {
+	if err == nil && fd < 0 && req.Explain == nil && (req.Sandbox != nil || req.Owner != nil) {
 		err = errNoDescriptor
 	}
 	return fd, a, err

@@ -82,7 +82,7 @@ func (d *Deadline) enforce(l *launcherClient, group *cgroup.Group, init *os.File
 	d.enforced.Store(true)
 	set := &d.machine.fences
 	f := &fence{id: set.lastID.Add(1), deadline: d, launcher: l, kill: kill, sent: d.until.Load()}
-	req := request{Kind: kindFence, Fence: f.id, Until: f.sent}
+	req := &fenceRequest{Fence: f.id, Until: f.sent}
 	var fds []int
 	switch {
 	case d.suspends:
@@ -102,7 +102,7 @@ func (d *Deadline) enforce(l *launcherClient, group *cgroup.Group, init *os.File
 		defer members.Close()
 		fds = []int{int(init.Fd()), int(members.Fd())}
 	}
-	if _, _, err := l.call(req, fds); err != nil {
+	if _, _, err := l.call(request{Fence: req}, fds); err != nil {
 		return nil, fmt.Errorf("set the sandbox's deadline: %w", err)
 	}
 	set.mu.Lock()
@@ -128,7 +128,7 @@ func (f *fence) remove() {
 		set.mu.Lock()
 		delete(set.all, f.id)
 		set.mu.Unlock()
-		_, _, err := f.launcher.call(request{Kind: kindUnfence, Fence: f.id}, nil)
+		_, _, err := f.launcher.call(request{Unfence: &unfenceRequest{Fence: f.id}}, nil)
 		if err != nil {
 			_ = f.launcher.proc.Kill() // if it only hangs, it must not freeze the cgroup's next sandbox
 		}
@@ -155,13 +155,13 @@ func (set *fences) renew() error {
 	for _, f := range all {
 		if until := f.deadline.until.Load(); until != f.sent {
 			f.sent = until
-			moved[f.launcher] = append(moved[f.launcher], fenceMove{f.id, until})
+			moved[f.launcher] = append(moved[f.launcher], fenceMove{Fence: f.id, Until: until})
 		}
 	}
 	var failed error
 	for l, moves := range moved {
 		for part := range slices.Chunk(moves, maxFencesPerRequest) {
-			_, _, err := l.call(request{Kind: kindMove, Moves: part}, nil)
+			_, _, err := l.call(request{Move: &moveRequest{Moves: part}}, nil)
 			failed = errors.Join(failed, err)
 		}
 	}

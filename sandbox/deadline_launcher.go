@@ -29,7 +29,7 @@ type heldFence struct {
 	fds          []int
 }
 
-func (l *launcher) addFence(req request, fds []int) error {
+func (l *launcher) addFence(req *fenceRequest, fds []int) error {
 	f := &heldFence{until: req.Until, freeze: req.Freeze, thaw: req.Thaw}
 	for _, fd := range fds {
 		held, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, firstHeldFD)

@@ -118,7 +118,7 @@ func (m *machine) endHold() {
 // hold sets the launcher's deadline, in nanoseconds of CLOCK_BOOTTIME, which
 // goes on while the machine sleeps.
 func (c *launcherClient) hold(until int64) error {
-	_, _, err := c.call(request{Kind: kindHold, Until: until}, nil)
+	_, _, err := c.call(request{Hold: &holdRequest{Until: until}}, nil)
 	return err
 }
 

@@ -65,9 +65,9 @@ func compileFilters(rest seccomp.Policy) (map[filterKind][]unix.SockFilter, erro
 }
 
 // filterKind selects the rest of the filter.
-type filterKind struct{ writable, setuid, setgidDirs, supervised, gpu, containers bool } // as in request
+type filterKind struct{ writable, setuid, setgidDirs, supervised, gpu, containers bool } // as in sandboxRequest
 
-func (r request) filterKind() filterKind {
+func filterKindOf(r *sandboxRequest) filterKind {
 	return filterKind{writable: r.Writable, setuid: r.Setuid, setgidDirs: r.SetgidDirs && !r.Setuid, supervised: r.Listener != 0, gpu: r.GPU, containers: r.containers()}
 }
 

@@ -54,9 +54,9 @@ func numbered(n int) (fds []int) {
 	return fds
 }
 
-func plainRequest() request {
-	return request{
-		UID: 7, GID: 8, Cgroups: 2, View: "views/1", CgroupView: []string{"/sys/fs/cgroup/memory"}, TmpBytes: 1 << 20,
+func plainRequest() *sandboxRequest {
+	return &sandboxRequest{
+		As: taskUser{UID: 7, GID: 8}, Cgroups: 2, View: "views/1", CgroupView: []string{"/sys/fs/cgroup/memory"}, TmpBytes: 1 << 20,
 		Listener: unix.SECCOMP_FILTER_FLAG_NEW_LISTENER,
 	}
 }
@@ -67,37 +67,41 @@ var (
 		{Target: "/data/in/cache", Dir: true, Writable: true, Nested: true}, {Target: "/tmp/scratch", Dir: true, Writable: true},
 	}
 	secretsMount = mountTarget{Target: SecretsFolder, Dir: true}
-	someAccount  = &accountRequest{Groups: []uint32{70001, 70002}, Passwd: "ada:x:1500:1500::/home/ada:/bin/bash\n", Group: "lab:x:1500:ada\n"}
+	someAccount  = &accountSetup{Groups: []uint32{70001, 70002}, Passwd: "ada:x:1500:1500::/home/ada:/bin/bash\n", Group: "lab:x:1500:ada\n"}
 )
 
 // sandboxKinds change plainRequest.
-var sandboxKinds = map[string]func(*request){
-	"plain":       func(*request) {},
-	"no-listener": func(r *request) { r.Listener = 0 },
-	"no-network":  func(r *request) { r.NoNetwork = true },
-	"limits":      func(r *request) { r.OpenFiles, r.Watches, r.TmpBytes, r.User = 100, 200, 8<<30, &userIDs{33, 44} },
-	"grants":      func(r *request) { r.Mounts = someGrants },
-	"secrets":     func(r *request) { r.Mounts = []mountTarget{secretsMount, {Target: "/var/tmp/x", Dir: true}} },
-	"volume": func(r *request) {
+var sandboxKinds = map[string]func(*sandboxRequest){
+	"plain":       func(*sandboxRequest) {},
+	"no-listener": func(r *sandboxRequest) { r.Listener = 0 },
+	"no-network":  func(r *sandboxRequest) { r.NoNetwork = true },
+	"limits": func(r *sandboxRequest) {
+		r.OpenFiles, r.Watches, r.TmpBytes, r.User = 100, 200, 8<<30, &userIDs{33, 44}
+	},
+	"grants":  func(r *sandboxRequest) { r.Mounts = someGrants },
+	"secrets": func(r *sandboxRequest) { r.Mounts = []mountTarget{secretsMount, {Target: "/var/tmp/x", Dir: true}} },
+	"volume": func(r *sandboxRequest) {
 		r.Mounts = []mountTarget{{Target: "/tmp", Dir: true, Writable: true}, {Target: "/tmp/in", Dir: true, Prepared: true}}
 	},
-	"image":     func(r *request) { r.Mounts = slices.Concat(someGrants, []mountTarget{secretsMount, {Root: true}}) },
-	"host-user": func(r *request) { r.SetgidDirs, r.Mounts = true, someGrants[2:3] },
-	"account":   func(r *request) { r.SetgidDirs, r.Account, r.Mounts = true, someAccount, someGrants[2:3] },
-	"devices":   func(r *request) { r.DeviceTrees = 3 },
-	"gpu":       func(r *request) { r.DeviceTrees, r.GPU, r.WritableProc, r.LockedBytes = 3, true, true, 1<<30 },
-	"containers": func(r *request) {
+	"image": func(r *sandboxRequest) {
+		r.Mounts = slices.Concat(someGrants, []mountTarget{secretsMount, {Root: true}})
+	},
+	"host-user": func(r *sandboxRequest) { r.SetgidDirs, r.Mounts = true, someGrants[2:3] },
+	"account":   func(r *sandboxRequest) { r.SetgidDirs, r.Account, r.Mounts = true, someAccount, someGrants[2:3] },
+	"devices":   func(r *sandboxRequest) { r.DeviceTrees = 3 },
+	"gpu":       func(r *sandboxRequest) { r.DeviceTrees, r.GPU, r.WritableProc, r.LockedBytes = 3, true, true, 1<<30 },
+	"containers": func(r *sandboxRequest) {
 		r.SetgidDirs, r.Account, r.DeviceTrees, r.WritableProc, r.Namespaces = true, someAccount, 3, true, 16
 	},
-	"writable": func(r *request) {
+	"writable": func(r *sandboxRequest) {
 		r.Writable, r.Setuid, r.Mounts = true, true, []mountTarget{{Root: true, Writable: true, OwnTmp: true}}
 	},
-	"node-programs": func(r *request) {
+	"node-programs": func(r *sandboxRequest) {
 		r.Writable, r.Mounts = true, []mountTarget{someGrants[2], secretsMount, {Root: true, Writable: true, NodePrograms: true}}
 	},
 }
 
-func initListing(t *testing.T, l *launcher, req request) string {
+func initListing(t *testing.T, l *launcher, req *sandboxRequest) string {
 	names, err := l.write(req, numbered(req.descriptors()))
 	return listing(t, l, names, err)
 }
@@ -106,7 +110,7 @@ func TestGoldenInits(t *testing.T) {
 	for kind, change := range sandboxKinds {
 		t.Run(kind, func(t *testing.T) {
 			req := plainRequest()
-			change(&req)
+			change(req)
 			golden.Check(t, "init-"+kind+".txt", initListing(t, goldenLauncher(t), req))
 		})
 	}
@@ -114,7 +118,7 @@ func TestGoldenInits(t *testing.T) {
 
 func TestGoldenAttach(t *testing.T) {
 	l := goldenLauncher(t)
-	names, err := l.writeAttach(request{UID: 7, GID: 8, TmpBytes: 2 << 20, Mounts: someGrants}, numbered(2+len(someGrants)))
+	names, err := l.writeAttach(&attachRequest{As: taskUser{UID: 7, GID: 8}, TmpBytes: 2 << 20, Mounts: someGrants}, numbered(2+len(someGrants)))
 	golden.Check(t, "attach.txt", listing(t, l, names, err))
 }
 

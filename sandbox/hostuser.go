@@ -154,9 +154,9 @@ func validHostUsers(mounts []Mount) error {
 
 // identity is who a sandbox is outside itself.
 type identity struct {
-	host     User
-	groups   []uint32 // supplementary, on the host
-	uid, gid int      // in the launcher's namespace
+	host   User
+	groups []uint32 // supplementary, on the host
+	inside taskUser // in the launcher's namespace
 }
 
 // identityOf returns the identity for a slot of the range, or that of a host user if the grants have one.
@@ -166,11 +166,11 @@ func (r *Runtime) identityOf(slot int, spec Spec) (identity, error) {
 		who = identity{host: spec.Account.user(), groups: spec.Account.supplementary()}
 	} else if who.host == (User{}) {
 		id := uint32(r.uidBase + slot)
-		return identity{host: User{id, id}, uid: slot, gid: slot}, nil
+		return identity{host: User{id, id}, inside: taskUser{UID: slot, GID: slot}}, nil
 	}
 	var knownUser, knownGroup bool
-	who.uid, knownUser = r.users.inside(who.host.UID)
-	who.gid, knownGroup = r.groups.inside(who.host.GID)
+	who.inside.UID, knownUser = r.users.inside(who.host.UID)
+	who.inside.GID, knownGroup = r.groups.inside(who.host.GID)
 	if !knownUser || !knownGroup {
 		return identity{}, invalid("Mounts", "host user %d:%d is not in Config.HostUsers, or the ranges of accounts", who.host.UID, who.host.GID)
 	}

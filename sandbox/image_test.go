@@ -101,7 +101,7 @@ func launcherImage(t *testing.T) *image {
 	return im
 }
 
-func testScript(t *testing.T, req request) ([]string, error) {
+func testScript(t *testing.T, req *sandboxRequest) ([]string, error) {
 	policy, err := seccomp.Task()
 	if err != nil {
 		t.Fatal(err)
@@ -112,12 +112,12 @@ func testScript(t *testing.T, req request) ([]string, error) {
 	}
 	l := &launcher{im: launcherImage(t), filters: map[filterKind][]unix.SockFilter{{}: filter}, lastCap: 40, ignored: []int{17}, landlock: 7, limits: taskLimits(),
 		base: base{dirs: []string{"/usr", "/etc", "/dev"}, links: map[string]string{"/bin": "usr/bin"}, masks: []string{"/proc/kcore"}, voids: []string{"/proc/acpi"}}}
-	return l.write(req, make([]int, 1+numStreams+req.Cgroups+len(req.Mounts)))
+	return l.write(req, make([]int, req.descriptors()))
 }
 
 // The order in which walls go up matters.
 func TestScriptOrder(t *testing.T) {
-	names, err := testScript(t, request{UID: 7, Cgroups: 2, TmpBytes: 1 << 20, Mounts: []mountTarget{{Target: "/data", Dir: true, Writable: true}}})
+	names, err := testScript(t, &sandboxRequest{As: taskUser{UID: 7}, Cgroups: 2, TmpBytes: 1 << 20, Mounts: []mountTarget{{Target: "/data", Dir: true, Writable: true}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +141,7 @@ func TestScriptOrder(t *testing.T) {
 }
 
 func TestScriptDoesNotOverflow(t *testing.T) {
-	req := request{UID: 7}
+	req := &sandboxRequest{As: taskUser{UID: 7}}
 	for range 3000 {
 		req.Mounts = append(req.Mounts, mountTarget{Target: "/x", Dir: true})
 	}

@@ -56,7 +56,7 @@ func hardLimit(resource int) uint64 {
 	return own.Max
 }
 
-func (s *script) rlimits(limits []rlimit, req request) {
+func (s *script) rlimits(limits []rlimit, req *sandboxRequest) {
 	s.group = ctlLimits
 	for _, r := range limits {
 		if r.resource == unix.RLIMIT_NOFILE && req.OpenFiles > 0 {

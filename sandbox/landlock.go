@@ -76,7 +76,7 @@ func deniedNetwork(noNetwork bool, abi int) uint64 {
 }
 
 // landlock comes when the root stands, and after no_new_privs.
-func (s *script) landlock(abi int, req request) {
+func (s *script) landlock(abi int, req *sandboxRequest) {
 	if abi == 0 || req.containers() { // its rules forbid all mounting
 		return
 	}

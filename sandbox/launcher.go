@@ -15,6 +15,8 @@ import (
 
 var errNodeGone = errors.New("the node closed the launcher's socket")
 
+var errUnknownRequest = errors.New("unknown request")
+
 // launcher is a small process between the node and the sandboxes. A fork copies
 // the forking process's page tables, which takes 15 ms from a node with a heap
 // of 300 MiB: so the node never forks, and the launcher has next to no heap.
@@ -132,36 +134,36 @@ func (l *launcher) serve() error {
 	if err := json.Unmarshal(l.buf[:n], &req); err != nil {
 		return l.answer(answer{Err: "bad request: " + err.Error()}, -1)
 	}
-	if req.Explain {
-		name, err := l.explain(req)
+	if req.Explain != nil {
+		name, err := l.explain(req, *req.Explain)
 		if err != nil {
 			name = err.Error()
 		}
 		return l.answer(answer{Step: name}, -1)
 	}
 	fd := -1
-	switch req.Kind {
-	case kindSandbox:
-		fd, err = l.start(req, fds)
-	case kindAttach:
-		err = l.attach(req, fds)
-	case kindHold:
-		l.until = req.Until
-	case kindFence:
-		err = l.addFence(req, fds)
-	case kindMove:
-		l.moveFences(req.Moves)
+	switch {
+	case req.Sandbox != nil:
+		fd, err = l.start(req.Sandbox, fds)
+	case req.Attach != nil:
+		err = l.attach(req.Attach, fds)
+	case req.Hold != nil:
+		l.until = req.Hold.Until
+	case req.Fence != nil:
+		err = l.addFence(req.Fence, fds)
+	case req.Move != nil:
+		l.moveFences(req.Move.Moves)
 		if _, err := l.enforceFences(); err != nil { // Deadline.Confirm relies on the response
 			return err
 		}
-	case kindUnfence:
-		l.removeFence(req.Fence)
-	case kindOwner:
-		fd, err = l.ownerNamespace(req)
-	case kindAccount:
-		fd, err = l.accountNamespace(req)
+	case req.Unfence != nil:
+		l.removeFence(req.Unfence.Fence)
+	case req.Owner != nil:
+		fd, err = l.ownerNamespace(req.Owner)
+	case req.Account != nil:
+		fd, err = l.accountNamespace(req.Account)
 	default:
-		err = fmt.Errorf("unknown request %q", req.Kind)
+		err = errUnknownRequest
 	}
 	if errors.Is(err, errWrongNetwork) {
 		return err
@@ -194,13 +196,9 @@ func (l *launcher) answer(a answer, fd int) error {
 var offNamespaces = map[uint64]control{unix.CLONE_NEWNET: ctlNet, unix.CLONE_NEWPID: ctlPID, unix.CLONE_NEWIPC: ctlIPC}
 
 // start forks an init and returns its pidfd.
-func (l *launcher) start(req request, fds []int) (int, error) {
-	own := req.descriptors()
-	if req.Joins {
-		own++
-	}
-	if len(fds) != own || req.UID <= 0 || req.GID <= 0 {
-		return -1, fmt.Errorf("request with %d descriptors and user %d does not fit", len(fds), req.UID)
+func (l *launcher) start(req *sandboxRequest, fds []int) (int, error) {
+	if len(fds) != req.descriptors() || !req.As.valid() {
+		return -1, fmt.Errorf("request with %d descriptors and user %d does not fit", len(fds), req.As.UID)
 	}
 	if _, err := l.write(req, fds); err != nil {
 		return -1, err
@@ -218,7 +216,8 @@ func (l *launcher) start(req request, fds []int) (int, error) {
 		}
 	}
 	if req.Joins {
-		joined, err := l.join(fds[len(fds)-1], req.Off)
+		_, files := req.unpack(fds)
+		joined, err := l.join(files.Network[0], req.Off)
 		if err != nil {
 			return -1, err
 		}
@@ -233,8 +232,8 @@ func (l *launcher) start(req request, fds []int) (int, error) {
 
 // attach forks a process that adds grants to a waiting init's root. Its own
 // report, on the first descriptor, says how that went.
-func (l *launcher) attach(req request, fds []int) error {
-	if len(fds) != 2+len(req.Mounts) {
+func (l *launcher) attach(req *attachRequest, fds []int) error {
+	if len(fds) != req.descriptors() {
 		return fmt.Errorf("request with %d descriptors does not fit", len(fds))
 	}
 	if _, err := l.writeAttach(req, fds); err != nil {
@@ -249,19 +248,22 @@ func (l *launcher) attach(req request, fds []int) error {
 
 // explain names a step of the script that a request leads to: the report of an
 // init has only its number.
-func (l *launcher) explain(req request) (string, error) {
-	write, fds := l.write, req.descriptors()
-	if req.Kind == kindAttach {
-		write, fds = l.writeAttach, 2+len(req.Mounts)
+func (l *launcher) explain(req request, step int) (string, error) {
+	var names []string
+	err := errUnknownRequest
+	switch {
+	case req.Sandbox != nil:
+		names, err = l.write(req.Sandbox, make([]int, req.Sandbox.descriptors()))
+	case req.Attach != nil:
+		names, err = l.writeAttach(req.Attach, make([]int, req.Attach.descriptors()))
 	}
-	names, err := write(req, make([]int, fds))
-	if err == nil && (req.Step < 0 || req.Step >= len(names)) {
-		err = fmt.Errorf("step %d of %d", req.Step, len(names))
+	if err == nil && (step < 0 || step >= len(names)) {
+		err = fmt.Errorf("step %d of %d", step, len(names))
 	}
 	if err != nil {
 		return "", err
 	}
-	return names[req.Step], nil
+	return names[step], nil
 }
 
 func (l *launcher) clone(flags uint64) (pid, pidfd int, err error) {
@@ -275,8 +277,8 @@ func (l *launcher) clone(flags uint64) (pid, pidfd int, err error) {
 // ownerNamespace makes a user namespace in which the on-disk owner of a grant
 // is the attempt's user. The kernel takes the mapping of an idmapped mount from
 // such a namespace.
-func (l *launcher) ownerNamespace(req request) (int, error) {
-	if (req.OwnerUID == 0 || req.OwnerGID == 0) && !req.OwnerRoot || req.UID <= 0 || req.GID <= 0 {
+func (l *launcher) ownerNamespace(req *ownerRequest) (int, error) {
+	if (req.OnDisk.UID == 0 || req.OnDisk.GID == 0) && !req.Root || !req.As.valid() {
 		return -1, errors.New("root's files cannot be mapped")
 	}
 	if _, err := l.script(0, thenHold).end(); err != nil { // no steps: the child waits
@@ -289,11 +291,11 @@ func (l *launcher) ownerNamespace(req request) (int, error) {
 	defer unix.Close(pidfd)
 	defer func() { _ = unix.PidfdSendSignal(pidfd, unix.SIGKILL, nil, 0) }()
 	proc := "/proc/" + strconv.Itoa(pid)
-	groups := idRange(req.OwnerGID, uint32(req.GID), 1)
+	groups := idRange(req.OnDisk.GID, uint32(req.As.GID), 1)
 	if req.AllGroups {
-		groups += otherGroups(req.OwnerGID)
+		groups += otherGroups(req.OnDisk.GID)
 	}
-	for file, lines := range map[string]string{"/uid_map": idRange(req.OwnerUID, uint32(req.UID), 1), "/gid_map": groups} {
+	for file, lines := range map[string]string{"/uid_map": idRange(req.OnDisk.UID, uint32(req.As.UID), 1), "/gid_map": groups} {
 		if err := os.WriteFile(proc+file, []byte(lines), 0); err != nil {
 			return -1, fmt.Errorf("map the grant's owner: %w", err)
 		}

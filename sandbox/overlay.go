@@ -108,7 +108,7 @@ func (c *cell) addVolumes(spec Spec, files []*os.File, targets []mountTarget) ([
 	mapping := -1
 	if spec.Overlay != nil || len(spec.VolumeLayers) > 0 {
 		var err error
-		if mapping, _, err = c.l.call(request{Kind: kindOwner, UID: c.who.uid, GID: c.who.gid, OwnerRoot: true}, nil); err != nil {
+		if mapping, _, err = c.l.call(request{Owner: &ownerRequest{As: c.who.inside, Root: true}}, nil); err != nil {
 			return files, nil, err
 		}
 		defer unix.Close(mapping)

@@ -60,7 +60,7 @@ var ownDirs = []string{"/proc", "/tmp"}
 const rootSize = "size=1m,nr_inodes=2k"
 
 // root takes a copy of the template and adds what is each sandbox's own.
-func (s *script) root(l *launcher, req request, deviceMounts []int) {
+func (s *script) root(l *launcher, req *sandboxRequest, deviceMounts []int) {
 	// A proc of another pid namespace shows other processes, and the kernel
 	// refuses one while only a masked proc is in sight: so it comes while the
 	// launcher's whole one is, among the launcher's mounts, and belongs to none yet.

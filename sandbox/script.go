@@ -93,25 +93,22 @@ const plain = unix.MS_NOSUID | unix.MS_NODEV
 // write writes the script of one init: everything between clone3 and the wait
 // for the task. The order matters in the places that say so. It returns the
 // names of the steps.
-func (l *launcher) write(req request, fds []int) ([]string, error) {
+func (l *launcher) write(req *sandboxRequest, fds []int) ([]string, error) {
 	s := l.script(req.Off, thenTask)
 	s.ruleFD = ruleFD(fds)
-	s.uid, s.gid = req.UID, req.GID
-	sock, streams, rest := fds[0], fds[1:1+numStreams], fds[1+numStreams:]
-	cgroups, rest := rest[:req.Cgroups], rest[req.Cgroups:]
-	shown, rest := rest[:len(req.CgroupView)], rest[len(req.CgroupView):]
-	trees, mounts := rest[:req.DeviceTrees], rest[req.DeviceTrees:]
+	s.uid, s.gid = req.As.UID, req.As.GID
+	sock, files := req.unpack(fds)
 	s.do("keep the socket", unix.SYS_DUP3, sock, initSock, unix.O_CLOEXEC)
 	s.do("die with the launcher", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, int(unix.SIGKILL))
 	// Until the command's process has its session it is in this one's group: what is
 	// sent to the group then must not reach the launcher.
 	s.do("lead a process group", unix.SYS_SETPGID, 0, 0)
-	s.cgroups(cgroups)
+	s.cgroups(files.Cgroups)
 	s.signals(l.ignored)
-	s.root(l, req, trees)
-	s.attachCgroupView(req.CgroupView, shown)
+	s.root(l, req, files.DeviceTrees)
+	s.attachCgroupView(req.CgroupView, files.CgroupView)
 	s.account(req.Account)
-	s.grants(l, req.Mounts, mounts)
+	s.grants(l, req.Mounts, files.Mounts)
 	if req.Writable && !req.WritableProc {
 		s.readOnlyProc()
 	}
@@ -122,9 +119,9 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 	}
 	s.do("set hostname", unix.SYS_SETHOSTNAME, "sandbox", len("sandbox"))
 	s.group = ctlUser
-	s.setIDs(req.UID, req.GID)
+	s.setIDs(req.As.UID, req.As.GID)
 	if req.Account != nil {
-		s.do("enter the account's user namespace", unix.SYS_SETNS, mounts[len(req.Mounts)], unix.CLONE_NEWUSER)
+		s.do("enter the account's user namespace", unix.SYS_SETNS, files.Account[0], unix.CLONE_NEWUSER)
 	} else {
 		s.ownUserNamespace(*cmp.Or(req.User, &userIDs{taskID, taskID}))
 	}
@@ -133,21 +130,21 @@ func (l *launcher) write(req request, fds []int) ([]string, error) {
 	s.do("set no_new_privs", unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 	s.rlimits(l.limits, req)
 	s.landlock(l.landlock, req)
-	for i, fd := range streams { // in the place of the launcher's own
+	for i, fd := range files.Streams { // in the place of the launcher's own
 		s.do("take the command's streams", unix.SYS_DUP3, fd, i, 0)
 	}
 	s.group = ctlFDs
 	s.do("close everything else", unix.SYS_CLOSE_RANGE, initSock+1, int(^uint32(0)), 0)
 	s.group = 0
-	s.seccomp(l.filters[req.filterKind()], req.Listener)
+	s.seccomp(l.filters[filterKindOf(req)], req.Listener)
 	return s.end()
 }
 
 // writeAttach writes the script of a process that adds grants to an init that
 // waits already, and gives its scratch folders another size. No task has run in there: nobody can be in the way.
-func (l *launcher) writeAttach(req request, fds []int) ([]string, error) {
+func (l *launcher) writeAttach(req *attachRequest, fds []int) ([]string, error) {
 	s := l.script(req.Off, thenExit)
-	s.uid, s.gid = req.UID, req.GID
+	s.uid, s.gid = req.As.UID, req.As.GID
 	s.do("keep the socket", unix.SYS_DUP3, fds[0], initSock, unix.O_CLOEXEC)
 	s.do("enter the sandbox's mounts", unix.SYS_SETNS, fds[1], unix.CLONE_NEWNS)
 	if req.TmpBytes > 0 {
@@ -224,7 +221,7 @@ func (s *script) ownUserNamespace(inside userIDs) {
 }
 
 // dropPrivileges follows the entry into the sandbox's user namespace.
-func (s *script) dropPrivileges(lastCap int, req request) {
+func (s *script) dropPrivileges(lastCap int, req *sandboxRequest) {
 	s.watches(req.Watches)
 	s.group = ctlNested
 	if req.containers() {

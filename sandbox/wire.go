@@ -14,82 +14,183 @@ import (
 // (one task message down; reports up). The launcher never sees a command, an
 // environment or a byte of input.
 
-// request asks the launcher for one init. Its descriptors are, in order: the
-// init's end of its socket, the command's three streams, Cgroups cgroup.procs
-// files, one mount per entry of CgroupView, DeviceTrees mounts, one per entry of Mounts, the
-// user namespace of an Account, and a network namespace if Joins.
+// request has exactly one of the kinds.
 type request struct {
-	Kind      string        `json:"kind"`
-	UID       int           `json:"uid"` // within the launcher's user namespace, never 0
-	GID       int           `json:"gid"` // likewise
-	Cgroups   int           `json:"cgroups,omitempty"`
-	Mounts    []mountTarget `json:"mounts,omitempty"`
-	View      string        `json:"view,omitempty"` // the directory of its sysView
-	TmpBytes  int64         `json:"tmp_bytes,omitempty"`
-	OpenFiles int64         `json:"open_files,omitempty"` // this and the next as in Limits
-	Watches   int64         `json:"watches,omitempty"`
-	NoNetwork bool          `json:"no_network,omitempty"` // lo stays down
-	Joins     bool          `json:"joins,omitempty"`      // a network namespace that another attempt left, if it is as good as new
-	Off       control       `json:"off,omitempty"`
-	OwnerUID  uint32        `json:"owner_uid,omitempty"` // kindOwner: on-disk IDs to map to UID
-	OwnerGID  uint32        `json:"owner_gid,omitempty"`
-	OwnerRoot bool          `json:"owner_root,omitempty"` // kindOwner: map root, for the layers of an overlay
-	User      *userIDs      `json:"user,omitempty"`
-	Writable  bool          `json:"writable,omitempty"` // see Spec
-	Setuid    bool          `json:"setuid,omitempty"`   // it may set setuid bits: none of its files is visible on the host
-	Listener  int           `json:"listener,omitempty"` // see listenerFlags
-	Explain   bool          `json:"explain,omitempty"`  // name Step of what would be run, and run nothing
-	Step      int           `json:"step,omitempty"`
-	Until     int64         `json:"until,omitempty"` // kindHold and kindFence: ns of CLOCK_BOOTTIME
+	Sandbox *sandboxRequest `json:"sandbox,omitempty"`
+	Attach  *attachRequest  `json:"attach,omitempty"`
+	Owner   *ownerRequest   `json:"owner,omitempty"`
+	Account *accountRequest `json:"account,omitempty"`
+	Hold    *holdRequest    `json:"hold,omitempty"`
+	Fence   *fenceRequest   `json:"fence,omitempty"`
+	Move    *moveRequest    `json:"move,omitempty"`
+	Unfence *unfenceRequest `json:"unfence,omitempty"`
 
-	AllGroups bool            `json:"all_groups,omitempty"` // kindOwner: add otherGroups
-	Account   *accountRequest `json:"account,omitempty"`
-
-	CgroupView []string `json:"cgroup_view,omitempty"` // where the sandbox sees its cgroups
-
-	DeviceTrees  int  `json:"device_trees,omitempty"`  // 0, or as many as deviceTrees
-	WritableProc bool `json:"writable_proc,omitempty"` // see Devices
-	GPU          bool `json:"gpu,omitempty"`           // likewise
-
-	SetgidDirs bool `json:"setgid_dirs,omitempty"` // it may set that bit on directories, and long ACLs, if it has a Listener
-
-	Namespaces int `json:"namespaces,omitempty"` // how many of each kind it may create; 0 without Spec.Containers
-
-	LockedBytes uint64 `json:"locked_bytes,omitempty"` // replaces the usual RLIMIT_MEMLOCK
-
-	Fence  uint64      `json:"fence,omitempty"`
-	Freeze string      `json:"freeze,omitempty"` // this and the next as in heldFence
-	Thaw   string      `json:"thaw,omitempty"`
-	Moves  []fenceMove `json:"moves,omitempty"`
+	// Explain asks for the name of a step that Sandbox or Attach would run, and runs nothing.
+	Explain *int `json:"explain,omitempty"`
 }
 
-func (r request) containers() bool { return r.Namespaces > 0 }
+// taskUser is who a task is in the launcher's user namespace. Neither ID is ever 0.
+type taskUser struct {
+	UID int `json:"uid"`
+	GID int `json:"gid"`
+}
 
-// descriptors counts those of a request for a sandbox, without the network namespace.
-func (r request) descriptors() int {
-	n := 1 + numStreams + r.Cgroups + len(r.CgroupView) + r.DeviceTrees + len(r.Mounts)
-	if r.Account != nil {
-		n++
+func (u taskUser) valid() bool { return u.UID > 0 && u.GID > 0 }
+
+// sandboxRequest asks for an init, and the response has its pidfd. Its descriptors are the
+// init's end of its socket, and then initFiles.
+type sandboxRequest struct {
+	As   taskUser `json:"as"`
+	User *userIDs `json:"user,omitempty"` // who it is inside; nil is taskID
+	Off  control  `json:"off,omitempty"`
+
+	Cgroups     int           `json:"cgroups,omitempty"`
+	CgroupView  []string      `json:"cgroup_view,omitempty"`  // where the sandbox sees its cgroups
+	View        string        `json:"view,omitempty"`         // the directory of its sysView
+	DeviceTrees int           `json:"device_trees,omitempty"` // 0, or as many as deviceTrees
+	Mounts      []mountTarget `json:"mounts,omitempty"`
+	Account     *accountSetup `json:"account,omitempty"`
+
+	TmpBytes    int64  `json:"tmp_bytes,omitempty"`
+	OpenFiles   int64  `json:"open_files,omitempty"` // this and the next as in Limits
+	Watches     int64  `json:"watches,omitempty"`
+	LockedBytes uint64 `json:"locked_bytes,omitempty"` // replaces the usual RLIMIT_MEMLOCK
+	Namespaces  int    `json:"namespaces,omitempty"`   // how many of each kind it may create; 0 without Spec.Containers
+
+	NoNetwork bool `json:"no_network,omitempty"` // lo stays down
+	Joins     bool `json:"joins,omitempty"`      // a network namespace that another attempt left, if it is as good as new
+
+	Listener     int  `json:"listener,omitempty"`      // the flags of seccomp(2) for a broker, or 0
+	Writable     bool `json:"writable,omitempty"`      // see Spec
+	Setuid       bool `json:"setuid,omitempty"`        // it may set setuid bits: none of its files is visible on the host
+	SetgidDirs   bool `json:"setgid_dirs,omitempty"`   // it may set that bit on directories, and long ACLs, if it has a Listener
+	WritableProc bool `json:"writable_proc,omitempty"` // see Devices
+	GPU          bool `json:"gpu,omitempty"`           // likewise
+}
+
+// containers reports whether the sandbox may create namespaces.
+func (r *sandboxRequest) containers() bool { return r.Namespaces > 0 }
+
+// accountSetup is what an init needs of a host account.
+type accountSetup struct {
+	Groups []uint32 `json:"groups,omitempty"` // the supplementary ones, in the launcher's namespace
+	Passwd string   `json:"passwd,omitempty"` // this and the next cover those of /etc
+	Group  string   `json:"group,omitempty"`
+}
+
+// initFiles are what an init gets besides its socket: files in the node, and descriptors in the launcher.
+type initFiles[T any] struct {
+	Streams     []T
+	Cgroups     []T // cgroup.procs files
+	CgroupView  []T // this and the next two are detached mounts
+	DeviceTrees []T
+	Mounts      []T
+	Account     []T // its user namespace, if there is an account
+	Network     []T // the namespace to join, if any
+}
+
+// filePart is a field of initFiles, and how long a request says that it is.
+type filePart[T any] struct {
+	files *[]T
+	count int
+}
+
+// parts defines the order in which the files are sent.
+func (f *initFiles[T]) parts(r *sandboxRequest) []filePart[T] {
+	oneIf := func(present bool) int {
+		if present {
+			return 1
+		}
+		return 0
+	}
+	return []filePart[T]{
+		{&f.Streams, numStreams}, {&f.Cgroups, r.Cgroups}, {&f.CgroupView, len(r.CgroupView)}, {&f.DeviceTrees, r.DeviceTrees},
+		{&f.Mounts, len(r.Mounts)}, {&f.Account, oneIf(r.Account != nil)}, {&f.Network, oneIf(r.Joins)},
+	}
+}
+
+// pack returns the files in the order of a request.
+func (f *initFiles[T]) pack(r *sandboxRequest) (all []T) {
+	for _, part := range f.parts(r) {
+		all = append(all, *part.files...)
+	}
+	return all
+}
+
+// descriptors counts those of the request, with the socket.
+func (r *sandboxRequest) descriptors() int {
+	n := 1
+	for _, part := range new(initFiles[int]).parts(r) {
+		n += part.count
 	}
 	return n
 }
 
+// unpack sorts the request's descriptors, which must be as many as it says.
+func (r *sandboxRequest) unpack(fds []int) (socket int, f initFiles[int]) {
+	socket, fds = fds[0], fds[1:]
+	for _, part := range f.parts(r) {
+		*part.files, fds = fds[:part.count], fds[part.count:]
+	}
+	return socket, f
+}
+
+// attachRequest adds mounts to an init that waits. Its descriptors are a socket for the report,
+// the init's pidfd, and one for each mount.
+type attachRequest struct {
+	As       taskUser      `json:"as"`
+	Off      control       `json:"off,omitempty"`
+	Mounts   []mountTarget `json:"mounts,omitempty"`
+	TmpBytes int64         `json:"tmp_bytes,omitempty"` // 0 keeps the size
+}
+
+// descriptors counts those of the request.
+func (r *attachRequest) descriptors() int { return 2 + len(r.Mounts) }
+
+// ownerRequest asks for the user namespace of an ID-mapped mount, and the response has it.
+type ownerRequest struct {
+	As        taskUser `json:"as"`
+	OnDisk    userIDs  `json:"on_disk"`              // the owner whose files become the task's
+	Root      bool     `json:"root,omitempty"`       // that may be root, for the layers of an overlay
+	AllGroups bool     `json:"all_groups,omitempty"` // give the other groups IDs too
+}
+
+// accountRequest asks for the user namespace of a sandbox with a host account, and the response has it.
+type accountRequest struct {
+	As     taskUser `json:"as"`
+	UIDMap string   `json:"uid_map"`
+	GIDMap string   `json:"gid_map"`
+}
+
+// holdRequest sets the deadline of every sandbox.
+type holdRequest struct {
+	Until int64 `json:"until"` // ns of CLOCK_BOOTTIME
+}
+
+// fenceRequest sets the deadline of one sandbox. With Freeze and Thaw, its descriptor is the file to write
+// them to. Otherwise it has the init's pidfd and the list of the group's processes, or none for a sandbox on gVisor.
+type fenceRequest struct {
+	Fence  uint64 `json:"fence"`
+	Until  int64  `json:"until"` // ns of CLOCK_BOOTTIME
+	Freeze string `json:"freeze,omitempty"`
+	Thaw   string `json:"thaw,omitempty"`
+}
+
+// moveRequest has new values for such deadlines.
+type moveRequest struct {
+	Moves []fenceMove `json:"moves"`
+}
+
+// fenceMove is the new deadline of one sandbox.
 type fenceMove struct {
 	Fence uint64 `json:"fence"`
 	Until int64  `json:"until"`
 }
 
-// Kinds of request.
-const (
-	kindSandbox = "sandbox" // an init; answered with its pidfd
-	kindOwner   = "owner"   // a user namespace for an idmapped mount; answered with it
-	kindAccount = "account" // the user namespace of a sandbox with an account; likewise
-	kindHold    = "hold"    // the deadline of every sandbox
-	kindFence   = "fence"   // the deadline of one sandbox; its descriptors are those of heldFence
-	kindMove    = "move"    // new values for such deadlines
-	kindUnfence = "unfence" // the end of one
-	kindAttach  = "attach"  // grants for a waiting init; its pidfd comes in the place of streams and cgroups
-)
+// unfenceRequest removes such a deadline.
+type unfenceRequest struct {
+	Fence uint64 `json:"fence"`
+}
 
 // numStreams are a command's descriptors.
 const numStreams = 3
