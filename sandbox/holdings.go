@@ -3,10 +3,9 @@ package sandbox
 import (
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
-	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/mounttable"
 )
 
 // Holdings is what belongs to one attempt on this machine.
@@ -35,10 +34,8 @@ func (s *Sandbox) Holdings() (Holdings, error) {
 		if err != nil || len(info) == 0 {
 			continue // it has ended; and they share them
 		}
-		for line := range strings.Lines(string(info)) {
-			if f := strings.Fields(line); len(f) > 4 {
-				h.Mounts = append(h.Mounts, cgroup.Unescape(f[4]))
-			}
+		for _, m := range mounttable.Entries(info) {
+			h.Mounts = append(h.Mounts, m.Point)
 		}
 		break
 	}

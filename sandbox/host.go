@@ -1,7 +1,6 @@
 package sandbox
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"path"
@@ -12,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/mounttable"
 )
 
 // hostFacts is what readHostFacts saw; tests make up others.
@@ -135,24 +135,16 @@ var emptyForEver = []string{"/sys/fs/binfmt_misc", "/fs/nfsd"}
 // visibleProc counts the mounts of proc, and lists what hides parts of them
 // if that is so for each: then the kernel lets no sandbox mount its own.
 func visibleProc(mountinfo []byte) (n int, masks []string) {
-	type mount struct{ id, parent, root, point, kind string }
-	var all []mount
-	for line := range bytes.Lines(mountinfo) {
-		left, right, _ := strings.Cut(string(line), " - ")
-		l, r := strings.Fields(left), strings.Fields(right)
-		if len(l) >= 5 && len(r) > 0 {
-			all = append(all, mount{l[0], l[1], l[3], l[4], r[0]})
-		}
-	}
+	all := mounttable.Entries(mountinfo)
 	for _, p := range all {
-		if p.kind != "proc" || p.root != "/" {
+		if p.Type != "proc" || p.Root != "/" {
 			continue
 		}
 		n++
 		var over []string
 		for _, m := range all {
-			if m.parent == p.id && m.id != p.id && !harmless(p.point, m.point) {
-				over = append(over, m.point)
+			if m.ParentID == p.ID && m.ID != p.ID && !harmless(p.Point, m.Point) {
+				over = append(over, m.Point)
 			}
 		}
 		if len(over) == 0 {

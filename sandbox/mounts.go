@@ -1,7 +1,6 @@
 package sandbox
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -9,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
+	"holdfast/sandbox/internal/mounttable"
 
-	"holdfast/sandbox/cgroup"
+	"golang.org/x/sys/unix"
 )
 
 // A launcher begins with a copy of every mount of the host, in a namespace of
@@ -91,16 +90,10 @@ func neededOfHost(c class, maps []byte) []string {
 // below another of them, which go with it.
 func foreign(mountinfo []byte, need []string) []string {
 	var points []string
-	for line := range bytes.Lines(mountinfo) {
-		left, right, _ := strings.Cut(string(line), " - ")
-		l := strings.Fields(left)
-		if len(l) < 5 {
-			continue
-		}
-		point := cgroup.Unescape(l[4])
-		points = append(points, point)
-		if strings.HasPrefix(right, "proc ") {
-			need = append(need, point) // the kernel wants to see a whole one, wherever it is
+	for _, m := range mounttable.Entries(mountinfo) {
+		points = append(points, m.Point)
+		if m.Type == "proc" {
+			need = append(need, m.Point) // the kernel wants to see a whole one, wherever it is
 		}
 	}
 	needed := func(point string) bool {

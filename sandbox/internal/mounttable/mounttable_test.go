@@ -56,3 +56,14 @@ func TestBindMountOfADirectoryWithASpace(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+func TestEntries(t *testing.T) {
+	const info = `22 1 8:1 / / rw shared:1 - ext4 /dev/sda1 rw
+garbage
+23 22 0:21 /a\040b /mnt/c\040d rw - 9p drvfs rw,path=C:\Program Files
+`
+	want := []Entry{{"22", "1", "/", "/", "ext4"}, {"23", "22", "/a b", "/mnt/c d", "9p"}}
+	if got := Entries([]byte(info)); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
