@@ -359,11 +359,11 @@ func (c *cell) openGrants(spec Spec) (files []*os.File, targets []mountTarget, e
 
 // retain returns a descriptor of a mount that stays open after the mount is attached.
 func retain(mount *os.File) (*os.File, error) {
-	fd, err := unix.FcntlInt(mount.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	duplicate, err := duplicateFile(mount)
 	if err != nil {
 		return nil, fmt.Errorf("retain a %s mount: %w", mount.Name(), err)
 	}
-	return os.NewFile(uintptr(fd), mount.Name()), nil
+	return duplicate, nil
 }
 
 func (c *cell) limit(lim Limits) error {

@@ -190,7 +190,11 @@ func (s *Sandbox) requestExec(ctx context.Context, fds []int) error {
 	// The task is sent on the same socket, and the init must not be the one to read it.
 	for !s.taskRead.Load() && ctx.Err() == nil {
 		unread := 0
-		if withFD(s.conn, func(fd int) { unread, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) }); unread == 0 {
+		_ = withFD(s.conn, func(fd int) (err error) { // after an error, sending fails too
+			unread, err = unix.IoctlGetInt(fd, unix.SIOCOUTQ)
+			return err
+		})
+		if unread == 0 {
 			s.taskRead.Store(true)
 		} else {
 			time.Sleep(time.Millisecond)
@@ -203,13 +207,6 @@ func (s *Sandbox) requestExec(ctx context.Context, fds []int) error {
 		return errEnded
 	}
 	return signalFD(s.pidfd, execSignal, 0)
-}
-
-// withFD calls use unless f is closed.
-func withFD(f *os.File, use func(fd int)) {
-	if rc, err := f.SyscallConn(); err == nil {
-		_ = rc.Control(func(fd uintptr) { use(int(fd)) })
-	}
 }
 
 // withGroup calls read if the cgroups are still this sandbox's.
@@ -238,7 +235,9 @@ func (p *Process) CloseStdin() {
 
 // Resize sets the size of the terminal, if there is one.
 func (p *Process) Resize(rows, columns uint16) {
-	withFD(p.stdin, func(fd int) { _ = unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: rows, Col: columns}) })
+	_ = withFD(p.stdin, func(fd int) error { // it may be closed, or no terminal
+		return unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: rows, Col: columns})
+	})
 }
 
 // Wait copies the two outputs concurrently until the command and its late output end.
@@ -290,7 +289,11 @@ func (p *Process) copyOutput(w io.Writer, r *os.File) {
 	_, err := io.CopyBuffer(w, struct{ io.Reader }{r}, *buf)
 	open := errors.Is(err, os.ErrDeadlineExceeded)
 	for left, n := maxLeftover, 0; open && left > 0; left -= n {
-		if withFD(r, func(fd int) { n, _ = unix.Read(fd, *buf) }); n <= 0 {
+		_ = withFD(r, func(fd int) (err error) { // n is negative if the pipe is empty
+			n, err = unix.Read(fd, *buf)
+			return err
+		})
+		if n <= 0 {
 			open = n < 0
 			break
 		}

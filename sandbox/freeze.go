@@ -79,20 +79,13 @@ func (s *Sandbox) duplicateConns() (init, launcher *os.File, err error) {
 	return init, launcher, err
 }
 
-// duplicateConn is duplicateFile for a file that others may close at any time.
-func duplicateConn(f *os.File) (*os.File, error) {
-	raw, err := f.SyscallConn()
-	if err != nil {
-		return nil, err
-	}
-	var duplicate int
-	if raw.Control(func(fd uintptr) { duplicate, err = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0) }) != nil {
+// duplicateConn returns a socket for a freeze guard to watch. A closed one belongs to a sandbox that has ended.
+func duplicateConn(conn *os.File) (*os.File, error) {
+	duplicate, err := duplicateFile(conn)
+	if errors.Is(err, os.ErrClosed) {
 		return nil, ErrFreezeInterrupted
 	}
-	if err != nil {
-		return nil, err
-	}
-	return os.NewFile(uintptr(duplicate), f.Name()), nil
+	return duplicate, err
 }
 
 // BeginChange keeps a volume in memory from being frozen until end is called, and waits

@@ -94,15 +94,10 @@ func (g *Gateway) listen() (err error) {
 		return fmt.Errorf("open the gateway's socket: %w", err)
 	}
 	// Each connection occupies the port that the task has dialled, and inherits the option.
-	listener, err := g.Listener.SyscallConn()
-	if err != nil {
-		return err
-	}
-	if err := sharePort(listener); err != nil {
+	if err := withFD(g.Listener, sharePort); err != nil {
 		return fmt.Errorf("open the gateway's socket: %w", err)
 	}
-	config := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) error { return sharePort(socket) }}
-	dns, err := config.ListenPacket(context.Background(), "udp4", "0.0.0.0:53")
+	dns, err := listenPacket("udp4", "0.0.0.0:53", sharePort)
 	if err != nil {
 		return fmt.Errorf("open the name server's socket: %w", err)
 	}
@@ -112,13 +107,17 @@ func (g *Gateway) listen() (err error) {
 }
 
 // sharePort lets a task run a server of its own on the port of one of the gateway's sockets.
-func sharePort(socket syscall.RawConn) error {
-	return withDescriptor(socket, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) })
+func sharePort(socket int) error {
+	return unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
 }
 
-func withDescriptor(socket syscall.RawConn, use func(fd int) error) (err error) {
-	closed := socket.Control(func(fd uintptr) { err = use(int(fd)) })
-	return errors.Join(closed, err)
+// listenPacket calls prepare before the socket is bound.
+func listenPacket(network, address string, prepare func(socket int) error) (net.PacketConn, error) {
+	config := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) (err error) {
+		closed := socket.Control(func(fd uintptr) { err = prepare(int(fd)) })
+		return errors.Join(closed, err)
+	}}
+	return config.ListenPacket(context.Background(), network, address)
 }
 
 // SetLoopback has Listener also take the connections to these IPv4 loopback addresses,

@@ -1,14 +1,12 @@
 package sandbox
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
-	"syscall"
 	"unsafe"
 
 	cbpf "golang.org/x/net/bpf"
@@ -55,11 +53,10 @@ type synPacket struct {
 
 // openRawSocket must run in the gateway's network namespace.
 func openRawSocket() (*ipv4.RawConn, error) {
-	config := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) error {
-		mark := func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_MARK, acceptedMark) }
-		return errors.Join(attachFilter(socket, []cbpf.Instruction{dropPacket}), withDescriptor(socket, mark))
-	}}
-	conn, err := config.ListenPacket(context.Background(), fmt.Sprint("ip4:", unix.IPPROTO_TCP), "0.0.0.0")
+	conn, err := listenPacket(fmt.Sprint("ip4:", unix.IPPROTO_TCP), "0.0.0.0", func(socket int) error {
+		marked := unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_MARK, acceptedMark)
+		return errors.Join(attachFilter(socket, []cbpf.Instruction{dropPacket}), marked)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -89,20 +86,15 @@ func (g *Gateway) HoldHandshakes() error {
 
 // holdHandshakes has a listener drop each SYN that has not been accepted.
 func holdHandshakes(listener *net.TCPListener) error {
-	socket, err := listener.SyscallConn()
-	if err != nil {
-		return err
-	}
-	return attachFilter(socket, listenerFilter)
+	return withFD(listener, func(socket int) error { return attachFilter(socket, listenerFilter) })
 }
 
 // watchHandshakes has a raw socket receive the SYNs that holdHandshakes keeps from the listener.
 func watchHandshakes(raw *ipv4.RawConn, loopback []netip.AddrPort) error {
-	socket, err := raw.SyscallConn()
-	if err != nil {
-		return err
-	}
-	filter := handshakeFilter(loopback)
+	return withFD(raw, func(socket int) error { return replaceFilter(socket, handshakeFilter(loopback)) })
+}
+
+func replaceFilter(socket int, filter []cbpf.Instruction) error {
 	if err := attachFilter(socket, filter); !errors.Is(err, unix.ENOMEM) {
 		return err
 	}
@@ -256,16 +248,13 @@ func handshakeFilter(loopback []netip.AddrPort) []cbpf.Instruction {
 	return append(code, dropPacket)
 }
 
-func attachFilter(socket syscall.RawConn, code []cbpf.Instruction) error {
+func attachFilter(socket int, code []cbpf.Instruction) error {
 	raw, err := cbpf.Assemble(code)
 	if err != nil {
 		return err
 	}
 	program := unix.SockFprog{Len: uint16(len(raw)), Filter: (*unix.SockFilter)(unsafe.Pointer(&raw[0]))}
-	err = withDescriptor(socket, func(fd int) error {
-		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &program)
-	})
-	if err != nil {
+	if err := unix.SetsockoptSockFprog(socket, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &program); err != nil {
 		return fmt.Errorf("attach a filter to the gateway's socket: %w", err)
 	}
 	return nil

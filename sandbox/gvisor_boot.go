@@ -214,6 +214,7 @@ func (g *Guest) openStreams(out Streams) (theirs []*os.File, err error) {
 
 func (g *Guest) openStdin() (*os.File, error) {
 	if g.spec.StdinFile != nil {
+		_ = g.spec.StdinFile.Fd() // puts a pipe from os.Pipe into blocking mode, as for a native sandbox
 		return duplicateFile(g.spec.StdinFile)
 	}
 	stdin, err := newStdin()

@@ -119,9 +119,10 @@ func bootsAlike(booted, spec Spec) bool {
 
 func (g *Guest) kernelHasExited() bool {
 	exited := true
-	withFD(g.kernel, func(fd int) {
-		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0) // after an error, a request tells
+	_ = withFD(g.kernel, func(fd int) error { // after an error of poll, a request tells
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
 		exited = n > 0
+		return err
 	})
 	return exited
 }

@@ -404,8 +404,7 @@ func (j *jail) inside(f func() error) error {
 			return os.NewSyscallError("unshare", err)
 		}
 		for _, ns := range []*os.File{j.mounts, j.pids, j.network} {
-			err := os.ErrClosed
-			withFD(ns, func(fd int) { err = unix.Setns(fd, 0) })
+			err := withFD(ns, func(fd int) error { return unix.Setns(fd, 0) })
 			if err != nil {
 				return fmt.Errorf("enter the sandbox's namespaces: %w", err)
 			}

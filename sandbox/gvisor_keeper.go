@@ -114,7 +114,7 @@ func (g *GVisor) joinKeeper(guest *Guest) error {
 		return nil
 	}
 	g.endKeeper()
-	socket, err := duplicateConn(launcher.conn)
+	socket, err := duplicateFile(launcher.conn)
 	if err != nil {
 		return errLauncherDied
 	}

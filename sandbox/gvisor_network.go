@@ -209,7 +209,7 @@ func (g *Guest) OpenGateway() (*Gateway, error) {
 }
 
 func (g *Guest) openGateway() (gateway *Gateway, err error) {
-	ns, err := duplicateConn(g.jail.network)
+	ns, err := duplicateFile(g.jail.network)
 	if err != nil {
 		return nil, errEnded
 	}

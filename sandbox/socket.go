@@ -3,6 +3,7 @@ package sandbox
 import (
 	"errors"
 	"os"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -65,16 +66,35 @@ func waitGone(pidfd *os.File) error {
 
 // signalFD sends a signal through a pidfd; a process that is gone is no error.
 func signalFD(pidfd *os.File, sig unix.Signal, flags int) error {
-	rc, err := pidfd.SyscallConn()
+	err := withFD(pidfd, func(fd int) error { return unix.PidfdSendSignal(fd, sig, nil, flags) })
+	if errors.Is(err, unix.ESRCH) || errors.Is(err, os.ErrClosed) {
+		return nil
+	}
+	return err
+}
+
+// withFD calls use with a descriptor, which nobody can close meanwhile. It returns os.ErrClosed if
+// that has happened before. Unlike File.Fd, it leaves the descriptor non-blocking.
+func withFD(file syscall.Conn, use func(fd int) error) error {
+	raw, err := file.SyscallConn()
 	if err != nil {
-		return nil // closed: it is gone
+		return os.ErrClosed
 	}
-	var e error
-	if err := rc.Control(func(fd uintptr) { e = unix.PidfdSendSignal(int(fd), sig, nil, flags) }); err != nil {
-		return nil
+	closed := raw.Control(func(fd uintptr) { err = use(int(fd)) })
+	if closed != nil {
+		return os.ErrClosed
 	}
-	if errors.Is(e, unix.ESRCH) {
-		return nil
-	}
-	return e
+	return err
+}
+
+// duplicateFile returns another descriptor for a file, which others may close at any time.
+func duplicateFile(f *os.File) (duplicate *os.File, err error) {
+	err = withFD(f, func(fd int) error {
+		other, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
+		if err == nil {
+			duplicate = os.NewFile(uintptr(other), f.Name())
+		}
+		return err
+	})
+	return duplicate, err
 }

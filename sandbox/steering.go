@@ -92,11 +92,7 @@ func (s *steering) entry(addr netip.AddrPort, value *uint64) mapEntryAttr {
 }
 
 func (s *steering) add(addr netip.AddrPort, to *net.TCPListener) error {
-	socket, err := to.SyscallConn()
-	if err != nil {
-		return err
-	}
-	return withDescriptor(socket, func(fd int) error {
+	return withFD(to, func(fd int) error {
 		if _, err := bpf(unix.BPF_MAP_UPDATE_ELEM, s.entry(addr, new(uint64(fd)))); err != nil {
 			return fmt.Errorf("steer %s to the gateway: %w", addr, err)
 		}

@@ -243,14 +243,6 @@ type anyNameFS struct{ *os.Root }
 
 func (f anyNameFS) Open(name string) (fs.File, error) { return f.Root.Open(name) }
 
-func duplicateFile(f *os.File) (*os.File, error) {
-	fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
-	if err != nil {
-		return nil, err
-	}
-	return os.NewFile(uintptr(fd), f.Name()), nil
-}
-
 func (s Spec) validVolume() error {
 	if len(s.VolumeLayers) > maxLayers || len(s.VolumeLayers) > 0 && s.Volume == nil {
 		return invalid("VolumeLayers", "need a Volume, and at most %d", maxLayers)
