@@ -2,7 +2,6 @@ package sandbox
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -11,6 +10,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 )
@@ -181,40 +181,8 @@ func (g *Gateway) Close() {
 // routeAllToLoopback is: ip route replace local 0.0.0.0/0 dev lo src 127.0.0.1
 func routeAllToLoopback() error {
 	const loopbackIndex = 1 // in every network namespace
-	request := struct {
-		Header     unix.NlMsghdr
-		Route      unix.RtMsg
-		DeviceAttr unix.RtAttr
-		Device     uint32
-		SourceAttr unix.RtAttr
-		Source     [4]byte
-	}{
-		Header:     unix.NlMsghdr{Type: unix.RTM_NEWROUTE, Flags: unix.NLM_F_REQUEST | unix.NLM_F_ACK | unix.NLM_F_CREATE | unix.NLM_F_REPLACE},
-		Route:      unix.RtMsg{Family: unix.AF_INET, Table: unix.RT_TABLE_LOCAL, Protocol: unix.RTPROT_STATIC, Scope: unix.RT_SCOPE_HOST, Type: unix.RTN_LOCAL},
-		DeviceAttr: unix.RtAttr{Len: unix.SizeofRtAttr + 4, Type: unix.RTA_OIF},
-		Device:     loopbackIndex,
-		SourceAttr: unix.RtAttr{Len: unix.SizeofRtAttr + 4, Type: unix.RTA_PREFSRC},
-		Source:     [4]byte{127, 0, 0, 1},
-	}
-	request.Header.Len = uint32(binary.Size(request))
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
-	if err != nil {
-		return os.NewSyscallError("socket", err)
-	}
-	socket := os.NewFile(uintptr(fd), "netlink")
-	defer socket.Close()
-	if err := binary.Write(socket, binary.NativeEndian, request); err != nil {
-		return err
-	}
-	var response struct {
-		Header unix.NlMsghdr
-		Ack    unix.NlMsgerr
-	}
-	if err := binary.Read(socket, binary.NativeEndian, &response); err != nil {
-		return err
-	}
-	if response.Ack.Error != 0 {
-		return unix.Errno(-response.Ack.Error)
-	}
-	return nil
+	return netlink.RouteReplace(&netlink.Route{
+		Type: unix.RTN_LOCAL, Dst: onLink(netip.IPv4Unspecified(), 0), LinkIndex: loopbackIndex, Src: net.IPv4(127, 0, 0, 1),
+		Table: unix.RT_TABLE_LOCAL, Protocol: unix.RTPROT_STATIC, Scope: netlink.SCOPE_HOST,
+	})
 }
