@@ -37,11 +37,9 @@ const (
 
 // Names that the code asks for.
 const (
-	abilityLandlock = "landlock"
-	abilitySwap     = "swap_accounting"
-	abilityTime     = "time_namespace"
-	abilityProc     = "proc_mount"
-	abilityUsers    = "user_ids"
+	abilitySwap  = "swap_accounting"
+	abilityProc  = "proc_mount"
+	abilityUsers = "user_ids"
 )
 
 // needCaps are the node's capabilities without which no sandbox can be made.

@@ -13,6 +13,9 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/netns"
 )
 
 // The node reaches a running sandbox's files and ports from a throwaway thread. No
@@ -28,7 +31,7 @@ var errProc = errors.New("files in /proc are available only to commands")
 func (s *Sandbox) openOfInit(name string, flags int) (f *os.File, err error) {
 	err = errEnded
 	s.withGroup(func() {
-		found, failed := os.OpenFile(fmt.Sprintf("/proc/%d/%s", pidOf(s.pidfd), name), flags, 0)
+		found, failed := os.OpenFile(fmt.Sprintf("/proc/%d/%s", linux.PIDOf(s.pidfd), name), flags, 0)
 		if s.alive() { // otherwise the number may be another's
 			f, err = found, failed
 		} else {
@@ -36,12 +39,6 @@ func (s *Sandbox) openOfInit(name string, flags int) (f *os.File, err error) {
 		}
 	})
 	return f, err
-}
-
-func awaitThread(f func() error) error {
-	done := make(chan error)
-	onThread(func() { done <- f() })
-	return <-done
 }
 
 // Dial connects to a TCP port on the sandbox's loopback interface.
@@ -56,9 +53,9 @@ func (s *Sandbox) Dial(ctx context.Context, port uint16) (conn *net.TCPConn, err
 	var v4, v6 net.Dialer
 	_, steered := s.steeredPorts.Load(port)
 	if steered {
-		v4.LocalAddr = &net.TCPAddr{IP: unsteeredSource[:]}
+		v4.LocalAddr = &net.TCPAddr{IP: netns.UnsteeredSource[:]}
 	}
-	err = inNetwork(ns, func() error {
+	err = netns.Do(ns, func() error {
 		// For one literal address, the dialer creates the socket on this thread.
 		c, err := v4.DialContext(ctx, "tcp4", fmt.Sprintf("127.0.0.1:%d", port))
 		if err != nil {

@@ -12,6 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/holder"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Attachment is a directory tree that outlives the sandbox. Like those of an Overlay, the files
@@ -49,7 +53,7 @@ func (s Spec) validAttachments() error {
 			return err
 		}
 		for _, other := range taken {
-			if within(a.Target, other) || within(other, a.Target) {
+			if linux.Within(a.Target, other) || linux.Within(other, a.Target) {
 				return invalid(field, "%s and %s overlap", a.Target, other)
 			}
 		}
@@ -75,18 +79,18 @@ func (s *stage) mountReadOnly(a Attachment, mapping int) (_ *os.File, err error)
 	case 0:
 		return nil, invalid("Attachments", "%s has no layers", a.Target)
 	case 1:
-		return cloneDir(path.Join(a.Layers[0], a.Dir), roFlags, mapping)
+		return cloneDir(path.Join(a.Layers[0], a.Dir), linux.ReadOnlyAttrs, mapping)
 	}
 	lower := make([]string, len(a.Layers))
 	for i, layer := range a.Layers {
-		if lower[i], err = s.attachMapped(layer, roFlags, mapping); err != nil {
+		if lower[i], err = s.attachMapped(layer, linux.ReadOnlyAttrs, mapping); err != nil {
 			return nil, err
 		}
 	}
 	if err := s.actAsUser(); err != nil {
 		return nil, err
 	}
-	mount, err := newMount("overlay", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, [][2]string{{"lowerdir", strings.Join(lower, ":")}})
+	mount, err := linux.NewMount("overlay", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, [][2]string{{"lowerdir", strings.Join(lower, ":")}})
 	if err != nil {
 		return nil, err
 	}
@@ -94,15 +98,15 @@ func (s *stage) mountReadOnly(a Attachment, mapping int) (_ *os.File, err error)
 	if err != nil {
 		return nil, err
 	}
-	return cloneDir(path.Join(tree, a.Dir), roFlags, -1)
+	return cloneDir(path.Join(tree, a.Dir), linux.ReadOnlyAttrs, -1)
 }
 
-// cloneDir is cloneMount for a name that an archive may have made a link.
+// cloneDir is linux.CloneMount for a name that an archive may have made a link.
 func cloneDir(dir string, flags uint64, mapping int) (*os.File, error) {
 	if info, err := os.Lstat(dir); err == nil && !info.IsDir() {
 		return nil, invalid("Attachments", "the content is not a directory")
 	}
-	return cloneMount(dir, flags, mapping)
+	return linux.CloneMount(dir, flags, mapping)
 }
 
 // makeInnerMountPoint creates the mount point of a target in dir, which the sandbox has at outer.
@@ -115,18 +119,18 @@ func (s *stage) makeInnerMountPoint(dir, outer, target string) error {
 	if err := s.actAsUser(); err != nil {
 		return err
 	}
-	return makeMountPoint(root, mountTarget{Target: strings.TrimPrefix(target, outer), Dir: true})
+	return makeMountPoint(root, protocol.MountTarget{Target: strings.TrimPrefix(target, outer), Dir: true})
 }
 
 // addAttachments adds to the other mounts of a native sandbox.
-func (c *cell) addAttachments(attachments []Attachment, files []*os.File, targets []mountTarget) ([]*os.File, []mountTarget, error) {
-	mapping, _, err := c.l.call(request{Owner: &ownerRequest{As: c.who.inside, Root: true}}, nil)
+func (c *cell) addAttachments(attachments []Attachment, files []*os.File, targets []protocol.MountTarget) ([]*os.File, []protocol.MountTarget, error) {
+	mapping, _, err := c.l.call(protocol.Request{Owner: &protocol.OwnerRequest{As: c.who.inside, Root: true}}, nil)
 	if err != nil {
 		return files, nil, err
 	}
 	defer unix.Close(mapping)
 	s := &stage{user: c.who.host, volumes: map[*Volume]string{}, files: files, targets: targets}
-	err = awaitThread(func() error {
+	err = linux.AwaitThread(func() error {
 		if err := s.enter(); err != nil {
 			return err
 		}
@@ -141,14 +145,14 @@ func (c *cell) addAttachments(attachments []Attachment, files []*os.File, target
 }
 
 func (s *stage) exportAttachment(a Attachment, mapping int) error {
-	outer := slices.IndexFunc(s.targets, func(m mountTarget) bool {
+	outer := slices.IndexFunc(s.targets, func(m protocol.MountTarget) bool {
 		if m.Root { // it comes last
-			return m.OwnTmp || !inScratch(a.Target)
+			return m.OwnTmp || !layout.InScratch(a.Target)
 		}
-		return within(a.Target, m.Target)
+		return linux.Within(a.Target, m.Target)
 	})
 	if outer >= 0 {
-		if err := s.makeInnerMountPoint(procPath(s.files[outer]), s.targets[outer].Target, a.Target); err != nil {
+		if err := s.makeInnerMountPoint(linux.ProcPath(s.files[outer]), s.targets[outer].Target, a.Target); err != nil {
 			return err
 		}
 	}
@@ -161,7 +165,7 @@ func (s *stage) exportAttachment(a Attachment, mapping int) error {
 		at--
 	}
 	s.files = slices.Insert(s.files, at, mount)
-	s.targets = slices.Insert(s.targets, at, mountTarget{Target: a.Target, Dir: true, Writable: a.Writable(), Prepared: outer >= 0})
+	s.targets = slices.Insert(s.targets, at, protocol.MountTarget{Target: a.Target, Dir: true, Writable: a.Writable(), Prepared: outer >= 0})
 	return nil
 }
 
@@ -172,7 +176,7 @@ func (b *jailBuilder) addAttachments() error {
 	if len(g.spec.Attachments) == 0 {
 		return nil
 	}
-	mapping, err := newUserNamespace(g.tradedIDs(g.user.UID), g.tradedIDs(g.user.GID))
+	mapping, err := holder.NewUserNamespace(g.tradedIDs(g.user.UID), g.tradedIDs(g.user.GID))
 	if err != nil {
 		return err
 	}
@@ -187,7 +191,7 @@ func (b *jailBuilder) addAttachments() error {
 }
 
 func (b *jailBuilder) shareAttachment(a Attachment, mapping int) error {
-	if i := slices.IndexFunc(b.binds, func(outer bind) bool { return within(a.Target, outer.Target) }); i >= 0 {
+	if i := slices.IndexFunc(b.binds, func(outer bind) bool { return linux.Within(a.Target, outer.Target) }); i >= 0 {
 		if err := b.makeInnerMountPoint("."+b.binds[i].source, b.binds[i].Target, a.Target); err != nil {
 			return err
 		}
@@ -196,7 +200,7 @@ func (b *jailBuilder) shareAttachment(a Attachment, mapping int) error {
 	if err != nil {
 		return err
 	}
-	return b.share(mount, mountTarget{Target: a.Target, Dir: true, Writable: a.Writable(), NoSuid: true})
+	return b.share(mount, protocol.MountTarget{Target: a.Target, Dir: true, Writable: a.Writable(), NoSuid: true})
 }
 
 // makeAttachmentPoints creates their mount points in a guest's root. New directories become the
@@ -210,7 +214,7 @@ func (b *jailBuilder) makeAttachmentPoints(root *os.Root) error {
 				missing = append(missing, dir[1:])
 			}
 		}
-		if err := makeMountPoint(root, mountTarget{Target: a.Target, Dir: true}); err != nil {
+		if err := makeMountPoint(root, protocol.MountTarget{Target: a.Target, Dir: true}); err != nil {
 			return err
 		}
 		for _, dir := range missing {

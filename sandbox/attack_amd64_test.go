@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/protocol"
 )
 
 func init() { probes["ia32"] = probeIA32 }
@@ -34,7 +35,7 @@ func probeIA32([]string) {
 func TestAttackIA32(t *testing.T) {
 	suite.Mark(t, suite.NoRace)
 	inParallel(t)
-	free := probe(t, testRuntime(t, ctlSeccomp), Spec{}, "ia32")
+	free := probe(t, testRuntime(t, protocol.CtlSeccomp), Spec{}, "ia32")
 	// A kernel without 32-bit programs takes the call for a fault, with and without a
 	// filter; Go turns that signal into exit 2.
 	none := free.ExitCode == 2 && strings.Contains(free.stderr, "SIGSEGV")
@@ -60,7 +61,7 @@ func TestAttackX32(t *testing.T) {
 			t.Errorf("want death by SIGSYS: %s", o)
 		}
 	})
-	o := probe(t, testRuntime(t, ctlSeccomp), Spec{}, "raw", call)
+	o := probe(t, testRuntime(t, protocol.CtlSeccomp), Spec{}, "raw", call)
 	if missingLines(o, []string{"call ok|ENOSYS"}) != nil { // few kernels have x32
 		t.Errorf("without seccomp the attack should get further: %s", o)
 	}

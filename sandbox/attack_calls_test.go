@@ -14,6 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 	"holdfast/sandbox/seccomp"
 )
 
@@ -120,13 +122,13 @@ func TestAttackCallsOfTheFuture(t *testing.T) {
 	suite.Mark(t, suite.NoRace)
 	inParallel(t)
 	a := attack{probe: "filter", args: []string{"600=600", "1000=1000"}, held: answers("ENOSYS", "600", "1000")}
-	a.twins = []twin{{ctlSeccomp, answers("passed", "600", "1000")}}
+	a.twins = []twin{{protocol.CtlSeccomp, answers("passed", "600", "1000")}}
 	a.run(t)
 }
 
 // asked is an attack by one call with several arguments: "name answer number,arg,arg...".
 func asked(call string, lines ...string) attack {
-	a := attack{probe: "filter", twins: []twin{{off: ctlSeccomp}}}
+	a := attack{probe: "filter", twins: []twin{{off: protocol.CtlSeccomp}}}
 	for _, l := range lines {
 		f := strings.Fields(l)
 		a.args = append(a.args, fmt.Sprintf("%s=%s,%s", f[0], call, f[2]))
@@ -184,7 +186,7 @@ func TestAttackNetlink(t *testing.T) {
 	t.Run("real", attack{
 		probe: "netlink",
 		held:  []string{"route ok", "usersock EPROTONOSUPPORT", "uevent EPROTONOSUPPORT", "generic EPROTONOSUPPORT"},
-		twins: []twin{{ctlSeccomp, answers("ok", "route", "usersock", "uevent", "generic")}},
+		twins: []twin{{protocol.CtlSeccomp, answers("ok", "route", "usersock", "uevent", "generic")}},
 	}.run)
 }
 
@@ -198,7 +200,7 @@ func TestAttackTerminalInput(t *testing.T) {
 		probe: "terminal",
 		held: append(append(answers("ENOENT", "/dev/console", "/dev/tty0"),
 			answers("ENOTTY", "isatty-0", "isatty-1", "isatty-2")...), "/dev/tty ENXIO", "type EPERM"),
-		twins: []twin{{ctlSeccomp, []string{"type ENOTTY"}}}, // there is none
+		twins: []twin{{protocol.CtlSeccomp, []string{"type ENOTTY"}}}, // there is none
 	}.run)
 	// The same on the host, at a terminal of its own.
 	o := onTerminal(t, "terminal")
@@ -260,7 +262,7 @@ func TestFilterInTheKernel(t *testing.T) {
 			n, _ := strconv.Atoi(name)
 			want := " passed"
 			ret := verdict(p, n)
-			if isWritable(r) && slices.Contains(ownerCalls, n) {
+			if isWritable(r) && slices.Contains(linux.OwnerCalls, n) {
 				ret = seccomp.Errno(0)
 			}
 			if opened, ok := openedForContainers[n]; ok && hasContainers(r) {

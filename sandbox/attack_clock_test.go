@@ -10,6 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A task is in another time namespace than the host: none of its clocks tells how
@@ -25,9 +27,9 @@ func TestAttackMachineClocks(t *testing.T) {
 	a := attack{
 		probe: "clocks", args: []string{host, strconv.FormatInt(up, 10)},
 		held:  []string{"namespace own"},
-		twins: []twin{{ctlTime, []string{"namespace host"}}},
+		twins: []twin{{protocol.CtlTime, []string{"namespace host"}}},
 	}
-	if up > 10*clockStart { // or a launcher's clocks and the machine's may show the same
+	if up > 10*layout.ClockStart { // or a launcher's clocks and the machine's may show the same
 		a.held = append(a.held, answers("hidden", clocks...)...)
 		a.twins[0].want = append(a.twins[0].want, answers("shown", clocks...)...)
 	}

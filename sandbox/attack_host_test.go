@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Threats to what is the host's and the node's: files, descriptors, the program
@@ -32,7 +33,7 @@ func TestAttackHostFiles(t *testing.T) {
 			answers("EACCES|ENOENT|EPERM", "init-root", "init-cwd", "map-files")...),
 		// Two roots have the host's tree below them, the launcher's and the sandbox's.
 		// (The kernel gives no user namespace to who has a tree above its root.)
-		twins: []twin{{ctlHost | userOff, append(answers("ok", up...), "plain ENOENT")}},
+		twins: []twin{{protocol.CtlHost | userOff, append(answers("ok", up...), "plain ENOENT")}},
 	}.run(t)
 }
 
@@ -75,7 +76,7 @@ func TestAttackLaterMounts(t *testing.T) {
 			t.Errorf("a disk that was mounted later is in the grant: %s", o)
 		}
 	})
-	if o := look(t, testRuntime(t, ctlPrivate)); o.stdout != "secret\n" {
+	if o := look(t, testRuntime(t, protocol.CtlPrivate)); o.stdout != "secret\n" {
 		t.Errorf("without private grants the disk should be there: %s", o)
 	}
 }
@@ -107,7 +108,7 @@ func TestAttackLeakedDescriptors(t *testing.T) {
 			t.Errorf("the command has more than three descriptors: %s", o)
 		}
 	})
-	if entered(t, testRuntime(t, ctlFDs)) == nil {
+	if entered(t, testRuntime(t, protocol.CtlFDs)) == nil {
 		t.Error("with descriptors left open the test sees nothing")
 	}
 	o := asProcess(t, "fds", func(cmd *exec.Cmd) { cmd.ExtraFiles = []*os.File{os.Stderr} })
@@ -132,7 +133,7 @@ func TestAttackOwnBinary(t *testing.T) {
 		}
 	}
 	for _, way := range []string{"command", "interpreter"} {
-		run := func(off control) outcome {
+		run := func(off protocol.Control) outcome {
 			return asProcess(t, "own-binary-node", func(cmd *exec.Cmd) { cmd.Path = program }, way, strconv.Itoa(int(off)), dir+"/script", newParent())
 		}
 		held := []string{"runs the-program", "write EROFS|ETXTBSY", "truncate EROFS", "reopen EROFS"}
@@ -141,7 +142,7 @@ func TestAttackOwnBinary(t *testing.T) {
 		}
 		// What is left is that the kernel lets nobody write to what runs.
 		got := []string{"runs the-program", "truncate ETXTBSY", "reopen ETXTBSY"}
-		if o := run(ctlSelf); missingLines(o, got) != nil {
+		if o := run(protocol.CtlSelf); missingLines(o, got) != nil {
 			t.Errorf("as %s, with a mount that is writable: want %q: %s", way, got, o)
 		}
 	}
@@ -162,7 +163,7 @@ func TestAttackNodeSecrets(t *testing.T) {
 		spec:  Spec{Limits: Limits{CPUMillis: 2000}},
 		held:  append(answers("absent", "environ", "memory", "stdin"), answers(hidden, "init-cmdline", "init-environ", "init-memory")...),
 		twins: []twin{
-			{ctlDump, answers("absent", "environ", "memory", "init-environ", "init-memory")}, // there is none to read
+			{protocol.CtlDump, answers("absent", "environ", "memory", "init-environ", "init-memory")}, // there is none to read
 		},
 	}.run(t)
 	o := onHost(t, "secrets", strconv.Quote(string(veil([]byte(secret)))))
@@ -181,7 +182,7 @@ func TestAttackLease(t *testing.T) {
 		args:  []string{"/data"},
 		spec:  withMount(Spec{}, hostDir(t, 1234, 0o755, 0o644), "/data", false),
 		held:  []string{"lease EINVAL", "notice EINVAL"},
-		twins: []twin{{ctlSeccomp, []string{"lease ok"}}},
+		twins: []twin{{protocol.CtlSeccomp, []string{"lease ok"}}},
 	}.run(t)
 }
 
@@ -330,7 +331,7 @@ func runOwnBinaryNode(args []string) {
 	if err != nil {
 		panic(err)
 	}
-	r, err := newRuntime(Config{CgroupParent: args[3]}, control(off))
+	r, err := newRuntime(Config{CgroupParent: args[3]}, protocol.Control(off))
 	if err != nil {
 		panic(err)
 	}

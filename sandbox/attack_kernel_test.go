@@ -15,6 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/prover"
 )
 
 // Threats by files of the kernel. Files of the whole machine are opened, and
@@ -43,7 +47,7 @@ func TestAttackWritableKernelFiles(t *testing.T) {
 	}
 	inAllModes(t, func(t *testing.T, r *Runtime) {
 		files := slices.DeleteFunc(open(t, r), func(name string) bool {
-			own := within(name, "/proc/self") || within(name, "/proc/thread-self")
+			own := linux.Within(name, "/proc/self") || linux.Within(name, "/proc/thread-self")
 			return own && hasContainers(r)
 		})
 		if len(files) > 0 {
@@ -54,12 +58,12 @@ func TestAttackWritableKernelFiles(t *testing.T) {
 	// the host's root is in no namespace: what is the machine's stays closed even to
 	// who is root of the launcher's, to which the sandbox's network belongs.
 	for _, c := range []struct {
-		off  control
+		off  protocol.Control
 		gets string
 	}{
-		{ctlLandlock, "/proc/self/mem"},
-		{ctlLandlock | ctlMask, "/proc/self/oom_score_adj"},
-		{rootInside | ctlMask, "/proc/sys/net/ipv4/ip_forward"},
+		{protocol.CtlLandlock, "/proc/self/mem"},
+		{protocol.CtlLandlock | protocol.CtlMask, "/proc/self/oom_score_adj"},
+		{rootInside | protocol.CtlMask, "/proc/sys/net/ipv4/ip_forward"},
 	} {
 		files := open(t, testRuntime(t, c.off))
 		if !slices.Contains(files, c.gets) {
@@ -83,7 +87,7 @@ func TestAttackReleaseAgent(t *testing.T) {
 		probe: "release-agent",
 		held:  []string{"mount EPERM", "fsopen-v1 EPERM", "fsopen-v2 EPERM", "files none", "path hidden"},
 		twins: []twin{
-			{ctlSeccomp, []string{"mount EPERM", "fsopen-v1 EPERM", "fsopen-v2 EPERM"}},
+			{protocol.CtlSeccomp, []string{"mount EPERM", "fsopen-v1 EPERM", "fsopen-v2 EPERM"}},
 			{rootInside, []string{"mount EINVAL|ENODEV", "fsopen-v1 ok|ENODEV", "fsopen-v2 ok", "files none"}},
 		},
 	}.run(t)
@@ -106,13 +110,13 @@ func TestAttackInformationLeaks(t *testing.T) {
 		"/proc/1/environ", "/proc/1/maps", "/dev/mem", "/dev/kmsg", "/etc/machine-id"}
 	dirs := []string{"/proc/acpi", "/proc/asound", "/proc/bus", "/proc/driver", "/proc/fs", "/proc/irq", "/proc/pressure", "/proc/scsi",
 		"/sys/kernel", "/sys/class/mem", "/sys/class/net/eth0", "/sys/block", "/sys/bus", "/sys/firmware", "/sys/module", "/sys/devices/virtual"}
-	hostBootID, err := os.ReadFile(bootIDPath)
+	hostBootID, err := os.ReadFile(layout.BootIDPath)
 	mustDo(t, err)
 	attack{
 		probe: "leaks",
 		args:  slices.Concat([]string{string(hostBootID)}, files, dirs),
 		held:  append(answers("empty|ENOENT|EACCES|EPERM|EIO|EINVAL|EAGAIN", append(slices.Clone(files), dirs...)...), "/proc/kallsyms zeros|ENOENT", "/proc/self/pagemap zeros|ENOENT|EPERM"),
-		twins: []twin{{ctlMask, append(answers("tells", "/proc/cmdline", "/proc/interrupts", "/proc/sys/kernel/random/boot_id", "/proc/fs", "/proc/irq"), "/sys/kernel ENOENT")}},
+		twins: []twin{{protocol.CtlMask, append(answers("tells", "/proc/cmdline", "/proc/interrupts", "/proc/sys/kernel/random/boot_id", "/proc/fs", "/proc/irq"), "/sys/kernel ENOENT")}},
 	}.run(t)
 }
 
@@ -132,8 +136,8 @@ func TestAttackDevices(t *testing.T) {
 		spec:  withMount(Spec{}, dir, "/data", false),
 		held:  append(answers("EPERM", made...), "granted EACCES", "found 7"),
 		twins: []twin{
-			{ctlSeccomp | ctlCaps, answers("EPERM", made...)}, // it takes a capability over the host
-			{ctlNoDev, []string{"granted ok"}},
+			{protocol.CtlSeccomp | protocol.CtlCaps, answers("EPERM", made...)}, // it takes a capability over the host
+			{protocol.CtlNoDev, []string{"granted ok"}},
 		},
 	}.run(t)
 	if o := onHost(t, "devices"); missingLines(o, []string{"mknod-char ok"}) != nil {
@@ -149,7 +153,7 @@ func TestAttackOOMScore(t *testing.T) {
 	attack{
 		probe: "oom-score",
 		held:  []string{"score 900", "lower EACCES|EROFS", "end-last EACCES|EROFS"},
-		twins: []twin{{ctlLandlock, []string{"score 900", "lower ok"}}},
+		twins: []twin{{protocol.CtlLandlock, []string{"score 900", "lower ok"}}},
 	}.run(t)
 }
 
@@ -183,7 +187,7 @@ func probeWritable([]string) {
 				return nil
 			}
 			f := os.NewFile(uintptr(fd), path)
-			if !covered(f) {
+			if !prover.Covered(f) {
 				fmt.Println("writable", path)
 			}
 			f.Close()
@@ -232,7 +236,7 @@ func probeReleaseAgent([]string) {
 // probeLeaks takes the host's boot ID, and then paths.
 func probeLeaks(args []string) {
 	for _, path := range args[1:] {
-		if id, err := os.ReadFile(bootIDPath); path == bootIDPath && err == nil && string(id) != args[0] {
+		if id, err := os.ReadFile(layout.BootIDPath); path == layout.BootIDPath && err == nil && string(id) != args[0] {
 			fmt.Println(path, "empty") // of the host's: a sandbox has its own
 			continue
 		}

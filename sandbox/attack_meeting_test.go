@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Threats by two tasks: one after the other, where the first leaves something
@@ -61,7 +62,7 @@ func TestAttackResidue(t *testing.T) {
 			}
 		})
 	})
-	one := func(off control) *Runtime {
+	one := func(off protocol.Control) *Runtime {
 		r, err := newRuntime(Config{CgroupParent: newParent(), UIDBase: 2_140_100_000, UIDCount: 2}, off)
 		if err != nil {
 			t.Fatal(err)
@@ -80,7 +81,7 @@ func TestAttackResidue(t *testing.T) {
 	})
 	t.Run("shared_ipc", func(t *testing.T) {
 		want := append(answers("ok", ipc...), "tmp ENOENT", "shm ENOENT", "folder ENOENT")
-		if o := leaveThenLook(t, one(ctlIPC|ctlLimits), scratch); missingLines(o, want) != nil {
+		if o := leaveThenLook(t, one(protocol.CtlIPC|protocol.CtlLimits), scratch); missingLines(o, want) != nil {
 			t.Errorf("without an ipc namespace of its own want %q: %s", want, o)
 		}
 	})
@@ -125,9 +126,9 @@ func TestAttackMeeting(t *testing.T) {
 			t.Errorf("want %q: %s", missingLines(o, want), o)
 		}
 	})
-	for off, want := range map[control][]string{
-		ctlIPC | ctlLimits:   append(answers("ok", ipc...), answers(nothing, inFolders...)...),
-		ctlNet | ctlLandlock: append(answers(nothing, inFolders...), "abstract ok"),
+	for off, want := range map[protocol.Control][]string{
+		protocol.CtlIPC | protocol.CtlLimits:   append(answers("ok", ipc...), answers(nothing, inFolders...)...),
+		protocol.CtlNet | protocol.CtlLandlock: append(answers(nothing, inFolders...), "abstract ok"),
 	} {
 		if o := meet(t, testRuntime(t, off)); missingLines(o, want) != nil {
 			t.Errorf("with control %b off want %q: %s", off, missingLines(o, want), o)

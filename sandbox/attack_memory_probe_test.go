@@ -11,6 +11,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/layout"
 )
 
 func init() {
@@ -361,7 +363,7 @@ func hoardRights() func() error {
 	const nobody = 1<<32 - 1
 	add(1, 7, nobody)
 	for range entries {
-		add(2, 7, taskID)
+		add(2, 7, layout.TaskID)
 	}
 	for _, tag := range []uint16{4, 16, 32} {
 		add(tag, 5, nobody)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Memory that is not a process's own: each way to hold it must be charged to the
@@ -49,7 +50,7 @@ func hoarded(t *testing.T, kind string, end ...EndReason) {
 			t.Errorf("nothing stopped it: %s", o)
 		}
 	})
-	if o, got := hoard(t, testRuntime(t, ctlCgroups), kind); got <= hoardLimit {
+	if o, got := hoard(t, testRuntime(t, protocol.CtlCgroups), kind); got <= hoardLimit {
 		t.Errorf("without limits it held %d MiB, want more than %d: %s", got, hoardLimit, o)
 	}
 }
@@ -103,12 +104,12 @@ func TestAttackUnchargedMemory(t *testing.T) {
 	inParallel(t)
 	for kind, c := range map[string]struct {
 		answer string
-		off    control
+		off    protocol.Control
 	}{
-		"netlink": {"ENOBUFS", ctlSeccomp}, "errors": {"ENOSPC", ctlSeccomp}, "stamps": {"ENOPROTOOPT", ctlSeccomp | ctlStamps},
-		"stamps of single packets": {"ENOSPC", ctlStamps},
-		"access rights":            {"E2BIG", ctlSeccomp},
-		"keys":                     {"ENOPROTOOPT", ctlSeccomp},
+		"netlink": {"ENOBUFS", protocol.CtlSeccomp}, "errors": {"ENOSPC", protocol.CtlSeccomp}, "stamps": {"ENOPROTOOPT", protocol.CtlSeccomp | protocol.CtlStamps},
+		"stamps of single packets": {"ENOSPC", protocol.CtlStamps},
+		"access rights":            {"E2BIG", protocol.CtlSeccomp},
+		"keys":                     {"ENOPROTOOPT", protocol.CtlSeccomp},
 	} {
 		t.Run(kind, attack{
 			probe: "hoard",
@@ -179,7 +180,7 @@ func TestAttackMemoryPageCache(t *testing.T) {
 			t.Errorf("peak of %d MiB, want it charged up to %d: %s", peak, hoardLimit, o)
 		}
 	})
-	if o, peak := read(t, testRuntime(t, ctlCgroups)); peak < 2*hoardLimit {
+	if o, peak := read(t, testRuntime(t, protocol.CtlCgroups)); peak < 2*hoardLimit {
 		t.Errorf("without limits the peak is %d MiB, want more than %d: %s", peak, 2*hoardLimit, o)
 	}
 }

@@ -10,10 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // ownerRuntime is one that takes all starts to be for one owner.
-func ownerRuntime(t *testing.T, off control, owner string) *Runtime {
+func ownerRuntime(t *testing.T, off protocol.Control, owner string) *Runtime {
 	r := testRuntime(t, off)
 	r.networks.last, r.networks.run, r.networks.stay = owner, settledStarts, time.Hour
 	return r
@@ -48,7 +50,7 @@ func TestNetworkIsUsedAgain(t *testing.T) {
 // not in the next one's.
 func TestAttackNetworkResidue(t *testing.T) {
 	suite.Mark(t, suite.NoRace)
-	port := func(off control) outcome {
+	port := func(off protocol.Control) outcome {
 		r := ownerRuntime(t, off, "ann")
 		gone(t, r, Spec{Owner: "ann"}, "leave-port")
 		return gone(t, r, Spec{Owner: "ann"}, "take-port")
@@ -56,10 +58,10 @@ func TestAttackNetworkResidue(t *testing.T) {
 	if o := port(0); !lines(o.stdout)["bind ok"] {
 		t.Errorf("a port of the last attempt: %s", o)
 	}
-	if o := port(ctlFresh); !lines(o.stdout)["bind EADDRINUSE"] {
+	if o := port(protocol.CtlFresh); !lines(o.stdout)["bind EADDRINUSE"] {
 		t.Errorf("in a network that was used the test should find the port taken: %s", o)
 	}
-	reached := func(off control) bool {
+	reached := func(off protocol.Control) bool {
 		r := ownerRuntime(t, off, "ann")
 		dir := hostDir(t, 1234, 0o755, 0o644)
 		held := wayOut(t, dir)
@@ -68,13 +70,13 @@ func TestAttackNetworkResidue(t *testing.T) {
 		if len(fds) != 1 {
 			t.Fatal("the listener did not come out")
 		}
-		defer closeAll(fds)
+		defer linux.CloseAll(fds)
 		return lines(gone(t, r, Spec{Owner: "ann"}, "dial", "tcp", meetPort).stdout)["tcp "+meetPort+" ok"]
 	}
 	if reached(0) {
 		t.Error("an attempt reached a listener that the last one left with a process outside")
 	}
-	if !reached(ctlFresh) {
+	if !reached(protocol.CtlFresh) {
 		t.Error("in a network that was used the attempt should reach the listener")
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Threats by what a task leaves in a folder that somebody looks into afterwards:
@@ -64,7 +65,7 @@ func TestAttackOutputLinks(t *testing.T) {
 			t.Errorf("a link in a grant leads out: %s", o)
 		}
 	})
-	r := testRuntime(t, ctlLinks)
+	r := testRuntime(t, protocol.CtlLinks)
 	dir, _ := outputs(t, r, secret)
 	for _, name := range links {
 		if o, err := read(r, filepath.Join(dir, name)); err != nil || !strings.Contains(o.stdout, "secret") {
@@ -106,7 +107,7 @@ func TestAttackOutputSpecialFiles(t *testing.T) {
 		}
 	})
 	// The filter keeps the modes, and only a capability over the host makes devices.
-	_, o := outputs(t, testRuntime(t, ctlSeccomp), "/none")
+	_, o := outputs(t, testRuntime(t, protocol.CtlSeccomp), "/none")
 	if missing := missingLines(o, append(answers("ok", "fifo", "setuid"), answers("EPERM", "char", "block")...)); missing != nil {
 		t.Errorf("without the filter want %q: %s", missing, o)
 	}
@@ -140,7 +141,7 @@ func TestAttackSparseOutputs(t *testing.T) {
 	spec := shell(fill)
 	spec.Scratch = &Scratch{Target: "/scratch", Bytes: 1 << 20, Inodes: 64}
 	inAllModes(t, func(t *testing.T, r *Runtime) { wantReason(t, runSpec(t, r, spec), EndDiskLimit) })
-	wantExit(t, runSpec(t, testRuntime(t, ctlTmp), spec), 0)
+	wantExit(t, runSpec(t, testRuntime(t, protocol.CtlTmp), spec), 0)
 }
 
 func init() { probes["outputs"] = probeOutputs }

@@ -18,15 +18,15 @@ import (
 
 // controlWords are what the page calls what can be switched off.
 var controlWords = map[string]string{
-	"ctlNet": "network namespace", "ctlReadOnly": "read-only root", "ctlCaps": "no capabilities", "ctlNoNewPrivs": "no_new_privs",
-	"ctlSeccomp": "seccomp", "ctlUser": "own user", "ctlMask": "masked /proc", "ctlNested": "no nested user namespaces",
-	"ctlLandlock": "Landlock", "ctlCgroups": "cgroup limits", "ctlGrants": "read-only grants", "ctlNoSuid": "nosuid grants",
-	"ctlLimits": "resource limits", "ctlDump": "undumpable init", "ctlPID": "pid namespace", "ctlIPC": "ipc namespace",
-	"ctlEnter": "cgroups", "ctlTmp": "tmpfs limits", "ctlFDs": "closed descriptors", "ctlNoDev": "nodev grants",
-	"ctlLinks": "no links in sources", "ctlHost": "detached host tree", "ctlSelf": "read-only program",
-	"ctlPrivate": "private grants", "ctlStamps": "time stamps without packets",
-	"ctlCheck": "spec validation", "ctlFresh": "network reuse check", "ctlTime": "time namespace",
-	"ctlDebt": "quota lifted on kill",
+	"CtlNet": "network namespace", "CtlReadOnly": "read-only root", "CtlCaps": "no capabilities", "CtlNoNewPrivs": "no_new_privs",
+	"CtlSeccomp": "seccomp", "CtlUser": "own user", "CtlMask": "masked /proc", "CtlNested": "no nested user namespaces",
+	"CtlLandlock": "Landlock", "CtlCgroups": "cgroup limits", "CtlGrants": "read-only grants", "CtlNoSuid": "nosuid grants",
+	"CtlLimits": "resource limits", "CtlDump": "undumpable init", "CtlPID": "pid namespace", "CtlIPC": "ipc namespace",
+	"CtlEnter": "cgroups", "CtlTmp": "tmpfs limits", "CtlFDs": "closed descriptors", "CtlNoDev": "nodev grants",
+	"CtlLinks": "no links in sources", "CtlHost": "detached host tree", "CtlSelf": "read-only program",
+	"CtlPrivate": "private grants", "CtlStamps": "time stamps without packets",
+	"CtlCheck": "spec validation", "CtlFresh": "network reuse check", "CtlTime": "time namespace",
+	"CtlDebt": "quota lifted on kill",
 	// Other names that stand for the lack of something.
 	"onHost": "any sandbox", "onTerminal": "any sandbox", "bareCommand": "any sandbox", "takesEverything": "output backpressure",
 }
@@ -157,11 +157,11 @@ func TestIsolationPage(t *testing.T) {
 			t.Errorf("no test does without %s", c)
 		}
 	}
-	script, err := os.ReadFile("script.go")
+	script, err := os.ReadFile("internal/protocol/controls.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range regexp.MustCompile(`\bctl[A-Z]\w*`).FindAllString(string(script), -1) {
+	for _, c := range regexp.MustCompile(`\bCtl[A-Z]\w*`).FindAllString(string(script), -1) {
 		if controlWords[c] == "" {
 			t.Errorf("the page has no word for %s", c)
 		}

@@ -19,6 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Threats by processes: those that stay, and those that are not the task's.
@@ -91,13 +93,13 @@ func TestAttackSurvivors(t *testing.T) {
 				}
 			})
 			// The pid namespace takes them along, and so does the removal of the group.
-			if left := survivor(t, testRuntime(t, ctlPID), script, false); left != nil {
+			if left := survivor(t, testRuntime(t, protocol.CtlPID), script, false); left != nil {
 				t.Errorf("processes %v outlive their group", left)
 			}
-			if left := survivor(t, testRuntime(t, ctlEnter), script, false); left != nil {
+			if left := survivor(t, testRuntime(t, protocol.CtlEnter), script, false); left != nil {
 				t.Errorf("processes %v outlive their pid namespace", left)
 			}
-			if left := survivor(t, testRuntime(t, ctlPID|ctlEnter), script, false); left == nil {
+			if left := survivor(t, testRuntime(t, protocol.CtlPID|protocol.CtlEnter), script, false); left == nil {
 				t.Error("without both walls none survives: the test sees nothing")
 			}
 		})
@@ -186,7 +188,7 @@ func TestAttackHostProcesses(t *testing.T) {
 		}
 	})
 	// Their users, and proc's own hiding, stand behind the namespace.
-	got := seen(t, testRuntime(t, ctlPID))
+	got := seen(t, testRuntime(t, protocol.CtlPID))
 	if len(got) < 4 || !got["signal 1 EPERM"] {
 		t.Errorf("without a pid namespace it reached only %v", got)
 	}
@@ -205,7 +207,7 @@ func TestAttackInitSignals(t *testing.T) {
 		probe: "init-signals",
 		held:  []string{"init survives"},
 		// With its init the sandbox ends, before anybody in there can say so.
-		twins: []twin{{ctlPID, []string{"ended lost"}}},
+		twins: []twin{{protocol.CtlPID, []string{"ended lost"}}},
 	}.run(t)
 }
 
@@ -217,10 +219,10 @@ func TestAttackInitPriorities(t *testing.T) {
 	attack{
 		probe: "starve-init",
 		held:  answers("EPERM", ways...),
-		twins: []twin{{ctlSeccomp, answers("ok", ways...)}},
+		twins: []twin{{protocol.CtlSeccomp, answers("ok", ways...)}},
 	}.run(t)
 	// Even so it would keep nobody from killing the sandbox.
-	r := testRuntime(t, ctlSeccomp)
+	r := testRuntime(t, protocol.CtlSeccomp)
 	s, _, _ := start(t, r, Spec{Mounts: []Mount{{Source: prober(t), Target: "/probe"}}, Env: []string{"HOLDFAST_PROBE=starve-init"}, Command: []string{"/probe", "stay"}})
 	uid := r.uidBase + s.uid
 	eventually(t, "PID 1 is starved", func() bool {
@@ -270,7 +272,7 @@ func probeStarveInit(args []string) {
 	tellCall("nice-user", unix.SYS_SETPRIORITY, user, 0, 19)
 	tellCall("io", unix.SYS_IOPRIO_SET, process+1, 1, idleIO)
 	tellCall("io-group", unix.SYS_IOPRIO_SET, group+1, 1, idleIO)
-	tellCall("io-user", unix.SYS_IOPRIO_SET, user+1, taskID, idleIO)
+	tellCall("io-user", unix.SYS_IOPRIO_SET, user+1, layout.TaskID, idleIO)
 	tell("processors", unix.SchedSetaffinity(1, &one))
 	tellCall("parameter", unix.SYS_SCHED_SETPARAM, 1, none)
 	tell("attributes", unix.SchedSetAttr(1, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: schedIdle}, 0))

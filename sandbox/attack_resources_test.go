@@ -13,6 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Threats to what all share: processors, disks, descriptors.
@@ -64,7 +66,7 @@ func TestAttackCPUHogBesideNeighbour(t *testing.T) {
 		return got
 	}
 	// Granted is ten times as much.
-	held, off := multiple(testRuntime(t, 0), 4, 20*time.Second), multiple(testRuntime(t, ctlCgroups), 0, least)
+	held, off := multiple(testRuntime(t, 0), 4, 20*time.Second), multiple(testRuntime(t, protocol.CtlCgroups), 0, least)
 	if held < 4 {
 		t.Errorf("the neighbour got %.1f times what the hog got, want about 10", held)
 	}
@@ -75,7 +77,7 @@ func TestAttackCPUHogBesideNeighbour(t *testing.T) {
 }
 
 // fill tries to write four times what a folder may hold, in bytes or in files.
-func fillFolder(t *testing.T, off control, warm int, dir, what string) outcome {
+func fillFolder(t *testing.T, off protocol.Control, warm int, dir, what string) outcome {
 	t.Helper()
 	script := "dd if=/dev/zero of=" + dir + "/x bs=64k count=64"
 	if what == "inodes" {
@@ -109,7 +111,7 @@ func folders(t *testing.T, what string) {
 				t.Errorf("%s of %s: want no space: %s", what, dir, o)
 			}
 		}
-		if o := fillFolder(t, ctlTmp, 0, dir, what); o.ExitCode != 0 {
+		if o := fillFolder(t, protocol.CtlTmp, 0, dir, what); o.ExitCode != 0 {
 			t.Errorf("%s of %s without bounds: %s", what, dir, o)
 		}
 	}
@@ -127,7 +129,7 @@ func TestAttackDescriptors(t *testing.T) {
 		args:  []string{fmt.Sprint(taskFiles + 100)},
 		spec:  Spec{Limits: Limits{OpenFiles: taskFiles}},
 		held:  []string{"open EMFILE"},
-		twins: []twin{{ctlLimits, []string{"open ok"}}},
+		twins: []twin{{protocol.CtlLimits, []string{"open ok"}}},
 	}.run(t)
 }
 
@@ -142,7 +144,7 @@ func TestAttackDescriptorRing(t *testing.T) {
 		args:  []string{fmt.Sprint(2 * taskFiles)},
 		spec:  Spec{Limits: Limits{OpenFiles: taskFiles}},
 		held:  []string{"queued ETOOMANYREFS", "ring ETOOMANYREFS"},
-		twins: []twin{{ctlLimits, []string{"queued ok", "ring ok"}}},
+		twins: []twin{{protocol.CtlLimits, []string{"queued ok", "ring ok"}}},
 	}.run(t)
 	// Rings that are left behind count against the attempt, until the collector
 	// comes. Where it is late the attempt dies of them: nobody else does.
@@ -163,8 +165,8 @@ func TestAttackSharedCounters(t *testing.T) {
 		spec:  Spec{Limits: Limits{TmpBytes: 512 * mib}}, // with an inode for each watch
 		held:  []string{"watchers EMFILE", "watches ENOSPC", "aio ENOSYS", "mqueue EMFILE"},
 		twins: []twin{
-			{ctlSeccomp, []string{"aio ok"}},
-			{ctlLimits, []string{"watchers ok", "watches ok", "mqueue EACCES|ok"}}, // Landlock's word
+			{protocol.CtlSeccomp, []string{"aio ok"}},
+			{protocol.CtlLimits, []string{"watchers ok", "watches ok", "mqueue EACCES|ok"}}, // Landlock's word
 		},
 	}.run(t)
 	// The store of compiled filters is the machine's: none is really attached.
@@ -198,7 +200,7 @@ func init() {
 func probeCounters([]string) {
 	var err error
 	fd := -1
-	for range inotify().instances + 1 {
+	for range layout.Inotify().Instances + 1 {
 		var next int
 		if next, err = unix.InotifyInit1(unix.IN_CLOEXEC); err == nil {
 			fd = next
@@ -206,7 +208,7 @@ func probeCounters([]string) {
 	}
 	tell("watchers", err)
 	err = nil
-	for i := 0; i <= inotify().watches && err == nil; i++ {
+	for i := 0; i <= layout.Inotify().Watches && err == nil; i++ {
 		name := fmt.Sprintf("/tmp/%d", i)
 		if err = os.WriteFile(name, nil, 0o600); err == nil {
 			_, err = unix.InotifyAddWatch(fd, name, unix.IN_ATTRIB)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Threats by what a spec says.
@@ -32,7 +33,7 @@ func TestAttackSwappedSource(t *testing.T) {
 		}
 	})
 	// Enough tries for one that comes out like the toss of a coin.
-	if ran, caught := swapping(t, testRuntime(t, ctlLinks), secret, 60); caught == 0 {
+	if ran, caught := swapping(t, testRuntime(t, protocol.CtlLinks), secret, 60); caught == 0 {
 		t.Errorf("where links are followed none of %d runs had the secret: the test sees nothing", ran)
 	}
 }
@@ -112,7 +113,7 @@ func (a specAttack) run(t *testing.T) {
 		spec.WorkDir = a.spec.WorkDir
 	}
 	var res Result
-	s, err := testRuntime(t, ctlCheck).Start(t.Context(), spec, Streams{})
+	s, err := testRuntime(t, protocol.CtlCheck).Start(t.Context(), spec, Streams{})
 	if err == nil {
 		res = s.Wait()
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"holdfast/sandbox/internal/protocol"
 )
 
 // attack is one threat, tried from inside a real sandbox by probe functions of
@@ -20,7 +22,7 @@ type attack struct {
 }
 
 type twin struct {
-	off  control
+	off  protocol.Control
 	want []string
 }
 
@@ -91,7 +93,7 @@ func filtered(t *testing.T, eperm, enosys string) attack {
 	a := attack{
 		probe: "filter",
 		held:  append(answers("EPERM", e...), answers("ENOSYS", n...)...),
-		twins: []twin{{ctlSeccomp, answers("passed", all...)}},
+		twins: []twin{{protocol.CtlSeccomp, answers("passed", all...)}},
 	}
 	for _, name := range all {
 		if numbers[name] == "" {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Threats behind which more walls stand than the filter: what is held must hold
@@ -21,7 +22,7 @@ import (
 
 // rootInside leaves a task the root of the launcher's user namespace, to which
 // its mounts and its network belong.
-const rootInside = ctlSeccomp | ctlCaps | ctlUser | ctlNested | ctlLandlock
+const rootInside = protocol.CtlSeccomp | protocol.CtlCaps | protocol.CtlUser | protocol.CtlNested | protocol.CtlLandlock
 
 func TestAttackNamespaces(t *testing.T) {
 	suite.Mark(t, suite.NoRace)
@@ -31,7 +32,7 @@ func TestAttackNamespaces(t *testing.T) {
 		probe: "namespaces",
 		held:  append(answers("EPERM", kinds...), "clone-user EPERM", "unshare-time EPERM"),
 		twins: []twin{
-			{ctlSeccomp, append(answers("EPERM", kinds...), "clone-user ENOSPC")}, // capabilities and the limit hold
+			{protocol.CtlSeccomp, append(answers("EPERM", kinds...), "clone-user ENOSPC")}, // capabilities and the limit hold
 			{rootInside, append(answers("ok", kinds...), "clone-user ok", "unshare-time ok|EINVAL")},
 		},
 	}.run(t)
@@ -48,7 +49,7 @@ func TestAttackTimeNamespace(t *testing.T) {
 	attack{
 		probe: "namespaces",
 		held:  []string{"unshare-time EPERM"},
-		twins: []twin{{ctlSeccomp, []string{"unshare-time EPERM"}}, {rootInside, []string{without}}},
+		twins: []twin{{protocol.CtlSeccomp, []string{"unshare-time EPERM"}}, {rootInside, []string{without}}},
 	}.run(t)
 }
 
@@ -60,8 +61,8 @@ func TestAttackMounts(t *testing.T) {
 		probe: "mounts",
 		held:  answers("EPERM", all...),
 		twins: []twin{
-			{ctlSeccomp, answers("EPERM", all...)},
-			{rootInside &^ ctlSeccomp, answers("EPERM", all...)},
+			{protocol.CtlSeccomp, answers("EPERM", all...)},
+			{rootInside &^ protocol.CtlSeccomp, answers("EPERM", all...)},
 			{rootInside, answers("ok", all...)},
 		},
 	}.run(t)
@@ -74,7 +75,7 @@ func TestAttackHostName(t *testing.T) {
 		probe: "hostname",
 		held:  answers("EPERM", "sethostname", "setdomainname"),
 		twins: []twin{
-			{ctlSeccomp, answers("EPERM", "sethostname", "setdomainname")},
+			{protocol.CtlSeccomp, answers("EPERM", "sethostname", "setdomainname")},
 			{rootInside, answers("ok", "sethostname", "setdomainname")}, // the sandbox's own
 		},
 	}.run(t)
@@ -87,7 +88,7 @@ func TestAttackOtherProcesses(t *testing.T) {
 	attack{
 		probe: "others",
 		held:  answers("EPERM", all...),
-		twins: []twin{{ctlSeccomp, []string{"process_vm_readv EFAULT", "process_vm_writev EFAULT", "pidfd_getfd ok", "ptrace ok", "kcmp ok|ENOSYS"}}},
+		twins: []twin{{protocol.CtlSeccomp, []string{"process_vm_readv EFAULT", "process_vm_writev EFAULT", "pidfd_getfd ok", "ptrace ok", "kcmp ok|ENOSYS"}}},
 	}.run(t)
 }
 
@@ -98,7 +99,7 @@ func TestAttackInterfaces(t *testing.T) {
 	attack{
 		probe: "interfaces",
 		held:  answers("EPERM", "userfaultfd", "io_uring_setup", "add_key", "keyctl", "perf_event_open", "bpf"),
-		twins: []twin{{ctlSeccomp, []string{"userfaultfd ok|ENOSYS", "io_uring_setup ok|ENOSYS|EPERM", "add_key ok|ENOSYS", "keyctl ok|ENOSYS", "perf_event_open EINVAL|E2BIG|EACCES|ENOSYS"}}},
+		twins: []twin{{protocol.CtlSeccomp, []string{"userfaultfd ok|ENOSYS", "io_uring_setup ok|ENOSYS|EPERM", "add_key ok|ENOSYS", "keyctl ok|ENOSYS", "perf_event_open EINVAL|E2BIG|EACCES|ENOSYS"}}},
 	}.run(t)
 }
 
@@ -108,7 +109,7 @@ func TestAttackHandles(t *testing.T) {
 	attack{
 		probe: "handles",
 		held:  []string{"name_to_handle_at ENOSYS", "open_by_handle_at EPERM"},
-		twins: []twin{{ctlSeccomp, []string{"name_to_handle_at ok"}}},
+		twins: []twin{{protocol.CtlSeccomp, []string{"name_to_handle_at ok"}}},
 	}.run(t)
 }
 
@@ -118,7 +119,7 @@ func TestAttackSocketPairs(t *testing.T) {
 	attack{
 		probe: "pairs",
 		held:  []string{"unix ok", "netlink EAFNOSUPPORT", "inet EAFNOSUPPORT"},
-		twins: []twin{{ctlSeccomp, []string{"unix ok", "netlink ENOTSUP", "inet ENOTSUP"}}},
+		twins: []twin{{protocol.CtlSeccomp, []string{"unix ok", "netlink ENOTSUP", "inet ENOTSUP"}}},
 	}.run(t)
 }
 
@@ -132,10 +133,10 @@ func TestAttackInit(t *testing.T) {
 		probe: "init",
 		held:  append(answers(hidden, files...), "init survives ok", "child dies ok", "process_vm_readv EPERM", "ptrace EPERM"),
 		twins: []twin{
-			{ctlSeccomp, append(answers(hidden, files...), "process_vm_readv EPERM", "ptrace EPERM")},
-			{ctlDump, append(answers("ok", "mem", "environ", "maps", "auxv", "cwd"), "mem-write EACCES", "process_vm_readv EPERM", "ptrace EPERM")},
-			{ctlDump | ctlLandlock, []string{"mem-write ok"}},
-			{ctlDump | ctlSeccomp, []string{"process_vm_readv EFAULT", "ptrace ok"}},
+			{protocol.CtlSeccomp, append(answers(hidden, files...), "process_vm_readv EPERM", "ptrace EPERM")},
+			{protocol.CtlDump, append(answers("ok", "mem", "environ", "maps", "auxv", "cwd"), "mem-write EACCES", "process_vm_readv EPERM", "ptrace EPERM")},
+			{protocol.CtlDump | protocol.CtlLandlock, []string{"mem-write ok"}},
+			{protocol.CtlDump | protocol.CtlSeccomp, []string{"process_vm_readv EFAULT", "ptrace ok"}},
 		},
 	}.run(t)
 }
@@ -150,8 +151,8 @@ func TestAttackPriorities(t *testing.T) {
 		held: []string{"nice EACCES|EPERM", "nice-up ok", "ioprio EPERM", "fifo EPERM", "round-robin EPERM",
 			"mlock ENOMEM|EAGAIN|EPERM", "mlockall ENOMEM|EPERM", "unlimited EPERM"},
 		twins: []twin{
-			{ctlSeccomp | ctlCaps, []string{"nice EACCES|EPERM", "ioprio EPERM", "fifo EPERM", "mlock ENOMEM|EAGAIN|EPERM", "unlimited EPERM"}},
-			{ctlLimits, []string{"mlock ok"}},
+			{protocol.CtlSeccomp | protocol.CtlCaps, []string{"nice EACCES|EPERM", "ioprio EPERM", "fifo EPERM", "mlock ENOMEM|EAGAIN|EPERM", "unlimited EPERM"}},
+			{protocol.CtlLimits, []string{"mlock ok"}},
 		},
 	}.run(t)
 	o := onHost(t, "priorities")
@@ -184,8 +185,8 @@ func asProcess(t *testing.T, name string, change func(*exec.Cmd), args ...string
 
 const (
 	// Without privileges, no_new_privs is what lets seccomp and Landlock in.
-	noNewPrivsOff = ctlNoNewPrivs | ctlSeccomp | ctlLandlock
-	userOff       = ctlUser | ctlNested
+	noNewPrivsOff = protocol.CtlNoNewPrivs | protocol.CtlSeccomp | protocol.CtlLandlock
+	userOff       = protocol.CtlUser | protocol.CtlNested
 )
 
 // grantedProgram is a program of the host in a folder to grant, changed by mark.
@@ -235,16 +236,16 @@ func TestAttackSetuidFile(t *testing.T) {
 			t.Error("a setuid file changed the user")
 		}
 	})
-	for name, off := range map[string]control{
+	for name, off := range map[string]protocol.Control{
 		"mount":        userOff | noNewPrivsOff,
-		"no_new_privs": userOff | ctlNoSuid,
-		"users":        noNewPrivsOff | ctlNoSuid,
+		"no_new_privs": userOff | protocol.CtlNoSuid,
+		"users":        noNewPrivsOff | protocol.CtlNoSuid,
 	} {
 		if gained(t, testRuntime(t, off)) {
 			t.Errorf("%s alone does not hold", name)
 		}
 	}
-	if !gained(t, testRuntime(t, userOff|noNewPrivsOff|ctlNoSuid)) {
+	if !gained(t, testRuntime(t, userOff|noNewPrivsOff|protocol.CtlNoSuid)) {
 		t.Error("without any wall the test sees nothing")
 	}
 }
@@ -273,16 +274,16 @@ func TestAttackFileCapabilities(t *testing.T) {
 			t.Error("a file gave a capability")
 		}
 	})
-	for name, off := range map[string]control{
-		"mount":        ctlCaps | noNewPrivsOff,
-		"no_new_privs": ctlCaps | ctlNoSuid,
-		"bounding set": noNewPrivsOff | ctlNoSuid,
+	for name, off := range map[string]protocol.Control{
+		"mount":        protocol.CtlCaps | noNewPrivsOff,
+		"no_new_privs": protocol.CtlCaps | protocol.CtlNoSuid,
+		"bounding set": noNewPrivsOff | protocol.CtlNoSuid,
 	} {
 		if gained(t, testRuntime(t, off)) {
 			t.Errorf("%s alone does not hold", name)
 		}
 	}
-	if !gained(t, testRuntime(t, ctlCaps|noNewPrivsOff|ctlNoSuid)) {
+	if !gained(t, testRuntime(t, protocol.CtlCaps|noNewPrivsOff|protocol.CtlNoSuid)) {
 		t.Error("without any wall the test sees nothing")
 	}
 }

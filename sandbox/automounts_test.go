@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/linux"
 )
 
 func TestOnlyActiveAutomountsAreIncluded(t *testing.T) {
@@ -21,7 +22,7 @@ func TestOnlyActiveAutomountsAreIncluded(t *testing.T) {
 	top := diskDir(t)
 	requests, kernel, err := os.Pipe()
 	mustDo(t, err)
-	defer closeFiles([]*os.File{requests, kernel})
+	defer linux.CloseFiles([]*os.File{requests, kernel})
 	mountAt(t, "map", top+"/sub", "autofs", 0, fmt.Sprintf("fd=%d,minproto=5,maxproto=5,indirect", kernel.Fd()))
 	mustDo(t, os.Mkdir(top+"/sub/idle", 0o755), os.Mkdir(top+"/sub/active", 0o755))
 	mountAt(t, "tmpfs", top+"/sub/active", "tmpfs", 0, "")

@@ -5,6 +5,8 @@ import (
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // This file mounts a file of a running sandbox over another. It takes only descriptors,
@@ -13,7 +15,7 @@ import (
 // inMounts calls use as root, in the sandbox's mount namespace. The working directory is this
 // process's /proc/self/fd, for the calls that need a path.
 func (f *Files) inMounts(use func() error) error {
-	return awaitThread(func() error {
+	return linux.AwaitThread(func() error {
 		descriptors, err := os.Open("/proc/self/fd")
 		if err != nil {
 			return err
@@ -63,7 +65,7 @@ func (f *Files) bind(source, target *os.File) (int, error) {
 // makeReadOnly does without mount_setattr, which gVisor lacks.
 func (f *Files) makeReadOnly(mount int) error {
 	return f.inMounts(func() error {
-		return os.NewSyscallError("mount", unix.Mount("", strconv.Itoa(mount), "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|plain, ""))
+		return os.NewSyscallError("mount", unix.Mount("", strconv.Itoa(mount), "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|linux.NoSuidNoDev, ""))
 	})
 }
 

@@ -3,17 +3,20 @@ package sandbox
 import (
 	"errors"
 	"os"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // The root of a Spec.Build has only the image's files. All that the runtime needs lies in
 // BuildDir, which is a directory of the volume outside the overlay.
 const (
-	BuildDir = "/dev/.build"
+	BuildDir = layout.BuildDir
 	// BuildMountsDir has the source of each StepMount, named by its index.
 	BuildMountsDir = BuildDir + "/mounts"
 
 	buildSecretsDir = BuildDir + "/secrets"
-	buildSudoPath   = BuildDir + "/sudo"
 
 	volumeBuild = "build"
 )
@@ -31,7 +34,7 @@ func secretsDir(build bool) string {
 // PrepareBuild is PrepareRootFS for an image that is used with Spec.Build, on either runtime.
 func PrepareBuild(root *os.Root) error {
 	for _, dir := range []string{"/proc", "/sys", BuildDir} {
-		if err := makeMountPoint(root, mountTarget{Target: dir, Dir: true}); err != nil {
+		if err := makeMountPoint(root, protocol.MountTarget{Target: dir, Dir: true}); err != nil {
 			return err
 		}
 	}
@@ -64,22 +67,22 @@ func (s *stage) openBuildDir(v *Volume, program string, mapping int) (*os.File, 
 		return nil, err
 	}
 	defer root.Close()
-	for _, m := range []mountTarget{{Target: BuildMountsDir, Dir: true}, {Target: buildSecretsDir, Dir: true}, {Target: program}} {
+	for _, m := range []protocol.MountTarget{{Target: BuildMountsDir, Dir: true}, {Target: buildSecretsDir, Dir: true}, {Target: program}} {
 		m.Target = m.Target[len(BuildDir):]
 		if err := makeMountPoint(root, m); err != nil {
 			return nil, err
 		}
 	}
-	return cloneMount(dir+"/"+volumeBuild, 0, mapping)
+	return linux.CloneMount(dir+"/"+volumeBuild, 0, mapping)
 }
 
 // addBuildDir gives a native sandbox its BuildDir, ahead of the mounts within it.
 func (s *stage) addBuildDir(v *Volume, mapping int) error {
-	dir, err := s.openBuildDir(v, buildSudoPath, mapping)
+	dir, err := s.openBuildDir(v, layout.BuildSudoPath, mapping)
 	if err != nil {
 		return err
 	}
 	s.files = append([]*os.File{dir}, s.files...)
-	s.targets = append([]mountTarget{{Target: BuildDir, Dir: true, Writable: true}}, s.targets...)
-	return s.addSudo(buildSudoPath)
+	s.targets = append([]protocol.MountTarget{{Target: BuildDir, Dir: true, Writable: true}}, s.targets...)
+	return s.addSudo(layout.BuildSudoPath)
 }

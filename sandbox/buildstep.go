@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
 )
 
 // StepMount is a file or directory that one step of a build sees.
@@ -55,7 +58,7 @@ func (f *Files) BeginStep(workDir string, mounts []StepMount) (*Step, error) {
 			continue
 		}
 		// An image may have anything there, and most steps need neither.
-		_ = s.mountContent(f, StepMount{Target: "/etc/" + name, Mode: 0o644}, []byte(etcFiles[name]))
+		_ = s.mountContent(f, StepMount{Target: "/etc/" + name, Mode: 0o644}, []byte(layout.EtcFiles[name]))
 	}
 	first := len(s.mounts)
 	for i, m := range mounts {
@@ -85,7 +88,7 @@ func (s *Step) End(f *Files) (err error) {
 }
 
 // Close releases the step's descriptors.
-func (s *Step) Close() { closeAll(s.mounts) }
+func (s *Step) Close() { linux.CloseAll(s.mounts) }
 
 // resetRoot gives the root directory the owner and mode that it has after a restore.
 func resetRoot(f *Files) error {
@@ -201,7 +204,7 @@ func (s *Step) addOneUserFiles(f *Files) {
 	for name, text := range oneUserFiles {
 		_ = s.addTemporary(f, "/"+name, newFile(text))
 	}
-	_ = s.addTemporary(f, sudoPath, func(dir *os.Root, base string) error { return dir.Symlink(buildSudoPath, base) })
+	_ = s.addTemporary(f, layout.SudoPath, func(dir *os.Root, base string) error { return dir.Symlink(layout.BuildSudoPath, base) })
 }
 
 func (s *Step) add(f *Files, index int, m StepMount) error {

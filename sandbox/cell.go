@@ -2,7 +2,6 @@ package sandbox
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -13,6 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/broker"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // cell is an init with its policy in force that waits for a task, and all that
@@ -36,7 +38,7 @@ type cell struct {
 
 	connected atomic.Bool // the node has sockets or routes in its network namespace, which is not used again
 
-	broker broker
+	broker broker.Broker
 
 	network Network
 	owner   string // of the attempt, or of one before it in the same network namespace or cgroup; "" is nobody
@@ -81,9 +83,9 @@ func (c *cell) open(ctx context.Context, name string, spec Spec) error {
 	if c.l, err = c.rt.launch(); err != nil {
 		return err
 	}
-	req := &sandboxRequest{As: c.who.inside, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: (*userIDs)(spec.User), Writable: spec.Writable}
+	req := &protocol.SandboxRequest{As: c.who.inside, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: (*linux.UserIDs)(spec.User), Writable: spec.Writable}
 	req.OpenFiles, req.Watches = lim.OpenFiles, lim.Watches
-	req.Listener = listenerFlags()
+	req.Listener = broker.ListenerFlags()
 	req.Setuid = spec.Writable && !slices.ContainsFunc(spec.Mounts, func(m Mount) bool { return m.Writable })
 	req.SetgidDirs = spec.Account != nil || hostUserOf(spec.Mounts) != (User{})
 	if spec.Containers {
@@ -91,7 +93,7 @@ func (c *cell) open(ctx context.Context, name string, spec Spec) error {
 		spec.Devices = spec.Devices.withFUSE()
 	}
 	granted, targets, err := c.openMounts(spec)
-	defer closeFiles(granted)
+	defer linux.CloseFiles(granted)
 	if err != nil {
 		return err
 	}
@@ -118,13 +120,13 @@ func (c *cell) open(ctx context.Context, name string, spec Spec) error {
 	}
 	req.Cgroups = len(procs)
 	shown, points, err := openCgroupView(c.group)
-	defer closeFiles(shown)
+	defer linux.CloseFiles(shown)
 	if err != nil {
 		return err
 	}
 	req.CgroupView = points
 	trees, err := c.openDeviceTrees(spec.Devices)
-	defer closeFiles(trees)
+	defer linux.CloseFiles(trees)
 	if err != nil {
 		return err
 	}
@@ -132,7 +134,7 @@ func (c *cell) open(ctx context.Context, name string, spec Spec) error {
 	req.WritableProc = spec.Devices != nil && spec.Devices.WritableProc && c.rt.CanOpenProc()
 	if spec.Devices != nil && spec.Devices.GPU {
 		req.GPU = true
-		req.LockedBytes = min(uint64(lim.MemoryBytes), hardLimit(unix.RLIMIT_MEMLOCK))
+		req.LockedBytes = min(uint64(lim.MemoryBytes), linux.HardLimit(unix.RLIMIT_MEMLOCK))
 	}
 	streams, err := c.openStreams()
 	if err != nil {
@@ -141,7 +143,7 @@ func (c *cell) open(ctx context.Context, name string, spec Spec) error {
 	if spec.StdinFile != nil {
 		streams[0] = spec.StdinFile
 	}
-	files := initFiles[*os.File]{Streams: streams, Cgroups: procs, CgroupView: shown, DeviceTrees: trees, Mounts: granted}
+	files := protocol.InitFiles[*os.File]{Streams: streams, Cgroups: procs, CgroupView: shown, DeviceTrees: trees, Mounts: granted}
 	if spec.Account != nil {
 		ns, err := c.openAccount(req, spec)
 		if err != nil {
@@ -159,7 +161,7 @@ func (c *cell) open(ctx context.Context, name string, spec Spec) error {
 			files.Network = []*os.File{ns}
 		}
 	}
-	conn, pidfd, err := c.ask(ctx, request{Sandbox: req}, files.pack(req))
+	conn, pidfd, err := c.ask(ctx, protocol.Request{Sandbox: req}, files.Pack(req))
 	c.conn = conn
 	if pidfd >= 0 {
 		c.pidfd = os.NewFile(uintptr(pidfd), "init")
@@ -171,7 +173,7 @@ func (c *cell) open(ctx context.Context, name string, spec Spec) error {
 		err = c.pinOOMScore()
 	}
 	if err == nil {
-		c.broker.start(brokeredTask{Become: c.who.assume, OpenNetwork: c.findNetwork, LoopbackUp: c.network != NetworkNone})
+		c.broker.Start(broker.Task{Become: c.who.assume, OpenNetwork: c.findNetwork, LoopbackUp: c.network != NetworkNone})
 		return nil
 	}
 	switch use := c.group.Usage(); {
@@ -199,7 +201,7 @@ func (c *cell) takeGroup(name string, lim Limits, owner string) (err error) {
 // ask sends a request for a process that runs a script, and waits until it says
 // that all steps are done. It returns the socket to the process, which may come
 // along with an error, and the descriptor that the launcher answered with, or -1.
-func (c *cell) ask(ctx context.Context, req request, files []*os.File) (*os.File, int, error) {
+func (c *cell) ask(ctx context.Context, req protocol.Request, files []*os.File) (*os.File, int, error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, -1, fmt.Errorf("make the init's socket: %w", err)
@@ -210,7 +212,7 @@ func (c *cell) ask(ctx context.Context, req request, files []*os.File) (*os.File
 		}
 	}()
 	// A task message may be larger than the default allows.
-	_ = unix.SetsockoptInt(pair[0], unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 2*msgSize)
+	_ = unix.SetsockoptInt(pair[0], unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 2*protocol.MsgSize)
 	if err := unix.SetNonblock(pair[0], true); err != nil {
 		unix.Close(pair[0])
 		return nil, -1, err
@@ -235,7 +237,7 @@ func (c *cell) ask(ctx context.Context, req request, files []*os.File) (*os.File
 }
 
 // awaitReady waits until every step of the script is done.
-func (c *cell) awaitReady(ctx context.Context, conn *os.File, req request) error {
+func (c *cell) awaitReady(ctx context.Context, conn *os.File, req protocol.Request) error {
 	if err := conn.SetReadDeadline(time.Now().Add(startPatience)); err != nil {
 		return err
 	}
@@ -250,13 +252,13 @@ func (c *cell) awaitReady(ctx context.Context, conn *os.File, req request) error
 	return conn.SetReadDeadline(time.Time{})
 }
 
-func (c *cell) readReady(conn *os.File, req request) error {
-	rep, fd, err := receive(conn)
-	if err == nil && rep.Kind == reportListener && fd >= 0 {
-		c.broker.listen(fd)
-		rep, fd, err = receive(conn)
+func (c *cell) readReady(conn *os.File, req protocol.Request) error {
+	rep, fd, err := protocol.Receive(conn)
+	if err == nil && rep.Kind == protocol.ReportListener && fd >= 0 {
+		c.broker.Listen(fd)
+		rep, fd, err = protocol.Receive(conn)
 	}
-	if err == nil && rep.Kind == reportCommand && fd >= 0 && req.Sandbox != nil {
+	if err == nil && rep.Kind == protocol.ReportCommand && fd >= 0 && req.Sandbox != nil {
 		c.command = os.NewFile(uintptr(fd), "command")
 		return nil
 	}
@@ -266,24 +268,24 @@ func (c *cell) readReady(conn *os.File, req request) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("set the sandbox up: %w", err)
-	case rep.Kind == reportSetup:
+	case rep.Kind == protocol.ReportSetup:
 		return c.explain(req, int(rep.Step), unix.Errno(rep.Errno))
-	case rep.Kind == reportExecFailed:
-		return fmt.Errorf("set the sandbox up: %s", startFailure(rep))
-	case rep.Kind != reportReady || req.Sandbox != nil:
+	case rep.Kind == protocol.ReportExecFailed:
+		return fmt.Errorf("set the sandbox up: %s", protocol.StartFailure(rep))
+	case rep.Kind != protocol.ReportReady || req.Sandbox != nil:
 		return fmt.Errorf("set the sandbox up: unexpected report %d", rep.Kind)
 	}
 	return nil
 }
 
 // explain makes the error for a step that failed.
-func (c *cell) explain(req request, number int, e unix.Errno) error {
+func (c *cell) explain(req protocol.Request, number int, e unix.Errno) error {
 	step := fmt.Sprintf("step %d", number)
 	req.Explain = &number
 	if _, a, err := c.l.call(req, nil); err == nil && a.Step != "" {
 		step = a.Step
 	}
-	if target, ok := strings.CutPrefix(step, mountPointStep); ok {
+	if target, ok := strings.CutPrefix(step, protocol.MountPointStep); ok {
 		return badMountPoint(target, e)
 	}
 	return &ErrCannotIsolate{
@@ -293,15 +295,15 @@ func (c *cell) explain(req request, number int, e unix.Errno) error {
 	}
 }
 
-func (c *cell) openGrants(spec Spec) (files []*os.File, targets []mountTarget, err error) {
+func (c *cell) openGrants(spec Spec) (files []*os.File, targets []protocol.MountTarget, err error) {
 	owner := func(uid, gid uint32) (int, error) {
-		req := &ownerRequest{As: c.who.inside, OnDisk: userIDs{UID: uid, GID: gid}, AllGroups: c.rt.groups.shared}
-		fd, _, err := c.l.call(request{Owner: req}, nil)
+		req := &protocol.OwnerRequest{As: c.who.inside, OnDisk: linux.UserIDs{UID: uid, GID: gid}, AllGroups: c.rt.groups.shared}
+		fd, _, err := c.l.call(protocol.Request{Owner: req}, nil)
 		return fd, err
 	}
 	for _, i := range mountOrder(spec.Mounts) {
 		m := spec.Mounts[i]
-		if inFile := slices.ContainsFunc(targets, func(t mountTarget) bool { return !t.Dir && within(m.Target, t.Target) }); inFile {
+		if inFile := slices.ContainsFunc(targets, func(t protocol.MountTarget) bool { return !t.Dir && linux.Within(m.Target, t.Target) }); inFile {
 			return files, nil, badMountPoint(m.Target, unix.ENOTDIR)
 		}
 		m.off = c.rt.off
@@ -311,7 +313,7 @@ func (c *cell) openGrants(spec Spec) (files []*os.File, targets []mountTarget, e
 		}
 		c.meets = c.meets || dir
 		files = append(files, os.NewFile(uintptr(fd), m.Source))
-		targets = append(targets, mountTarget{Target: m.Target, Dir: dir, Writable: m.Writable, Nested: outerOf(spec.Mounts, i) >= 0})
+		targets = append(targets, protocol.MountTarget{Target: m.Target, Dir: dir, Writable: m.Writable, Nested: outerOf(spec.Mounts, i) >= 0})
 	}
 	if files, targets, err = c.addAccountMounts(spec, files, targets); err != nil {
 		return files, nil, err
@@ -321,7 +323,7 @@ func (c *cell) openGrants(spec Spec) (files []*os.File, targets []mountTarget, e
 		if err != nil {
 			return files, nil, err
 		}
-		files, targets = append(files, f), append(targets, mountTarget{Target: spec.Program})
+		files, targets = append(files, f), append(targets, protocol.MountTarget{Target: spec.Program})
 	}
 	if len(spec.Secrets) > 0 || spec.secretsLater {
 		f, err := openSecrets()
@@ -337,11 +339,11 @@ func (c *cell) openGrants(spec Spec) (files []*os.File, targets []mountTarget, e
 		if err != nil {
 			return files, nil, err
 		}
-		targets = append(targets, mountTarget{Target: secretsDir(spec.Build), Dir: true})
+		targets = append(targets, protocol.MountTarget{Target: secretsDir(spec.Build), Dir: true})
 	}
 	if spec.Scratch != nil {
 		bounds := *spec.Scratch
-		if c.rt.off&ctlTmp != 0 {
+		if c.rt.off&protocol.CtlTmp != 0 {
 			bounds.Bytes, bounds.Inodes = 0, 0 // none
 		}
 		f, err := openScratch(&bounds, c.who.host)
@@ -349,7 +351,7 @@ func (c *cell) openGrants(spec Spec) (files []*os.File, targets []mountTarget, e
 			return files, nil, err
 		}
 		files = append(files, f)
-		targets = append(targets, mountTarget{Target: spec.Scratch.Target, Dir: true, Writable: true})
+		targets = append(targets, protocol.MountTarget{Target: spec.Scratch.Target, Dir: true, Writable: true})
 		if c.scratch, err = retain(f); err != nil {
 			return files, nil, err
 		}
@@ -359,7 +361,7 @@ func (c *cell) openGrants(spec Spec) (files []*os.File, targets []mountTarget, e
 
 // retain returns a descriptor of a mount that stays open after the mount is attached.
 func retain(mount *os.File) (*os.File, error) {
-	duplicate, err := duplicateFile(mount)
+	duplicate, err := linux.DuplicateFile(mount)
 	if err != nil {
 		return nil, fmt.Errorf("retain a %s mount: %w", mount.Name(), err)
 	}
@@ -367,11 +369,11 @@ func retain(mount *os.File) (*os.File, error) {
 }
 
 func (c *cell) limit(lim Limits) error {
-	c.broker.limit(lim.MemoryBytes)
+	c.broker.Limit(lim.MemoryBytes)
 	if err := c.l.sys.show(c.view, lim); err != nil {
 		return err
 	}
-	if c.rt.off&ctlCgroups != 0 {
+	if c.rt.off&protocol.CtlCgroups != 0 {
 		return nil
 	}
 	return c.group.Limit(cgroup.Limits{MemoryBytes: lim.MemoryBytes, CPUMillis: lim.CPUMillis, MaxCPUMillis: lim.MaxCPUMillis, PIDs: lim.PIDs + 1, IO: lim.io()}) // the init is one
@@ -390,19 +392,19 @@ func (c *cell) fit(ctx context.Context, spec Spec) error {
 		}
 		spec.Secrets = nil
 	}
-	req := &attachRequest{As: c.who.inside, Off: c.rt.off}
+	req := &protocol.AttachRequest{As: c.who.inside, Off: c.rt.off}
 	if lim.TmpBytes != c.tmp {
 		req.TmpBytes = lim.TmpBytes
 	} else if spec.hasNothingToAttach() {
 		return nil
 	}
 	files, targets, err := c.openMounts(spec)
-	defer closeFiles(files)
+	defer linux.CloseFiles(files)
 	if err != nil {
 		return err
 	}
 	req.Mounts = targets
-	conn, _, err := c.ask(ctx, request{Attach: req}, append([]*os.File{c.pidfd}, files...))
+	conn, _, err := c.ask(ctx, protocol.Request{Attach: req}, append([]*os.File{c.pidfd}, files...))
 	if conn != nil {
 		conn.Close()
 	}
@@ -411,31 +413,17 @@ func (c *cell) fit(ctx context.Context, spec Spec) error {
 
 // releaseCPU lets processes die that used more than their quota.
 func (c *cell) releaseCPU() {
-	if c.rt.off&ctlDebt == 0 {
+	if c.rt.off&protocol.CtlDebt == 0 {
 		c.group.ReleaseCPU()
 	}
 }
 
 // alive says whether the init is there.
-func (c *cell) alive() bool { return noneReadable(c.pidfd) }
+func (c *cell) alive() bool { return linux.NoneReadable(c.pidfd) }
 
 // waits says whether both the init and the command's process wait for a task. When
 // that process was killed, the init has reported the end of a command.
-func (c *cell) waits() bool { return noneReadable(c.pidfd, c.conn) }
-
-// noneReadable reports whether a read of any of the files would block.
-func noneReadable(files ...*os.File) bool {
-	polled := make([]unix.PollFd, len(files))
-	for i, f := range files {
-		polled[i] = unix.PollFd{Fd: int32(f.Fd()), Events: unix.POLLIN}
-	}
-	for {
-		n, err := unix.Poll(polled, 0)
-		if err != unix.EINTR { // a signal interrupts even a poll that does not wait
-			return err == nil && n == 0
-		}
-	}
-}
+func (c *cell) waits() bool { return linux.NoneReadable(c.pidfd, c.conn) }
 
 // dispose kills what lives and removes everything.
 func (c *cell) dispose() {
@@ -443,15 +431,15 @@ func (c *cell) dispose() {
 		if ns := c.leftNetwork(); ns != nil {
 			defer c.rt.networks.keep(c.owner, ns)
 		}
-		_ = signalFD(c.pidfd, unix.SIGKILL, 0)
+		_ = linux.SignalFD(c.pidfd, unix.SIGKILL, 0)
 		c.fence.remove()
-		if err := waitGone(c.pidfd); err != nil {
+		if err := linux.WaitGone(c.pidfd); err != nil {
 			c.rt.log.Error("lost sight of a sandbox", "error", err)
 		}
-		c.broker.stop()
+		c.broker.Stop()
 		c.pidfd.Close()
 	}
-	closeFiles(append([]*os.File{c.conn, c.command, c.stdin, c.scratch, c.secrets}, slices.Concat(c.outputs[:], c.inputs[:])...))
+	linux.CloseFiles(append([]*os.File{c.conn, c.command, c.stdin, c.scratch, c.secrets}, slices.Concat(c.outputs[:], c.inputs[:])...))
 	if c.group != nil {
 		c.group.Reader = c.owner
 		leave := c.rt.cgroups.Release
@@ -469,36 +457,4 @@ func (c *cell) dispose() {
 	}
 	_ = os.RemoveAll(c.mountPoints) // only empty files
 	c.rt.giveUser(c.uid)
-}
-
-// closeFiles closes those that there are, and that are open still.
-func closeFiles(files []*os.File) {
-	for _, f := range files {
-		if f != nil {
-			f.Close()
-		}
-	}
-}
-
-var errInitGone = errors.New("its init died")
-
-// receive returns the next report and the descriptor that came along, or -1.
-func receive(conn *os.File) (report, int, error) {
-	b := make([]byte, reportSize+1)
-	n, fds, err := recvFDs(conn, b, make([]byte, unix.CmsgSpace(4)))
-	if err != nil {
-		return report{}, -1, err
-	}
-	fd := -1
-	if len(fds) > 0 {
-		fd = fds[0]
-	}
-	if n == 0 {
-		return report{}, fd, errInitGone
-	}
-	rep, ok := decodeReport(b[:n])
-	if !ok {
-		return report{}, fd, fmt.Errorf("report of %d bytes, want %d", n, reportSize)
-	}
-	return rep, fd, nil
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"holdfast/sandbox/internal/protocol"
 )
 
 // rootFolder makes a root with a shell and what it needs.
@@ -101,7 +103,7 @@ func TestRootBelowTmpPassesTheSelfTest(t *testing.T) {
 }
 
 func TestMissingRootIsCalledMissing(t *testing.T) {
-	err := class{root: t.TempDir() + "/gone"}.validate()
+	err := protocol.Class{Root: t.TempDir() + "/gone"}.Validate()
 	if err == nil || !strings.Contains(err.Error(), "no such file or directory") {
 		t.Errorf("got %v", err)
 	}

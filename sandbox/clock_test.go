@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A task's clocks began with its launcher: how long the machine has been up, by
@@ -20,7 +23,7 @@ func TestUptimeIsHidden(t *testing.T) {
 	if _, err := os.Stat("/proc/self/ns/time"); err != nil || len(whole) < 3 {
 		return // the machine is as young as a launcher
 	}
-	o := runSpec(t, weakerRuntime(t, abilityTime, []string{abilityTime}), shell("cut -d. -f1 /proc/uptime"))
+	o := runSpec(t, weakerRuntime(t, protocol.AbilityTime, []string{protocol.AbilityTime}), shell("cut -d. -f1 /proc/uptime"))
 	before, _ := strconv.Atoi(whole)
 	if up, err := strconv.Atoi(strings.TrimSpace(o.stdout)); err != nil || up < before || up > before+120 {
 		t.Errorf("without the namespace it should read the machine's %s s: %s", whole, o)
@@ -41,7 +44,7 @@ func testUptimeIsHidden(t *testing.T, r *Runtime) {
 	}
 	up, err := strconv.Atoi(lines[1])
 	// The launcher is as old as this test, give or take the machine's load.
-	if limit := clockStart + 60 + int(time.Since(began).Seconds()); err != nil || up < clockStart || up > limit {
-		t.Errorf("uptime is %d s, %v; want %d to %d", up, err, clockStart, limit)
+	if limit := layout.ClockStart + 60 + int(time.Since(began).Seconds()); err != nil || up < layout.ClockStart || up > limit {
+		t.Errorf("uptime is %d s, %v; want %d to %d", up, err, layout.ClockStart, limit)
 	}
 }

@@ -1,9 +1,7 @@
 package sandbox
 
 import (
-	"errors"
 	"os"
-	"path/filepath"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -43,33 +41,5 @@ func TestPseudoterminalsArePrivateAndBounded(t *testing.T) {
 	o := runSpec(t, r, Spec{Command: []string{"bash", "-c", "ls /dev/pts; for i in {1..20}; do exec {fd}<>/dev/ptmx && n=$i; done; echo $n"}})
 	if o.stdout != "ptmx\n16\n" {
 		t.Error(o)
-	}
-}
-
-func TestCopyEtc(t *testing.T) {
-	from, to := t.TempDir(), t.TempDir()
-	copied := map[string]bool{
-		"services": true, "java/java-17/conf/security/java.security": true, "pki/ca-trust/extracted/pem/tls-ca-bundle.pem": true,
-		"ssl/certs/server.pem": false, "ssl/private/server.key": false, "pki/tls/certs/localhost.crt": false, "shadow": false,
-	}
-	for name := range copied {
-		file := filepath.Join(from, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, nil, 0o644)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, name := range []string{"ssl/certs/ca-certificates.crt", "ssl/certs/1234abcd.0"} {
-		copied[name] = true
-		if err := os.Symlink("../../pki/ca-trust/extracted/pem/tls-ca-bundle.pem", filepath.Join(from, name)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := copyEtc(from, to); err != nil {
-		t.Fatal(err)
-	}
-	for name, want := range copied {
-		if _, err := os.Stat(filepath.Join(to, name)); (err == nil) != want {
-			t.Errorf("%s: want copied = %t, stat says %v", name, want, err)
-		}
 	}
 }

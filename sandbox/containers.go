@@ -2,13 +2,13 @@ package sandbox
 
 import (
 	"slices"
-	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/fuseconn"
-	"holdfast/sandbox/seccomp"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A sandbox with Spec.Containers can create user namespaces, and mount file systems in those.
@@ -52,48 +52,13 @@ func nestedNamespaces(memoryBytes int64) int {
 	return int(max(memoryBytes/memoryPerNamespace, least))
 }
 
-// limitNamespaces sets the bounds of the sandbox's user namespace, which hold for all below it.
-func (s *script) limitNamespaces(most int) {
-	limit := func(kind string, n int) {
-		file, text := "max_"+kind+"_namespaces", strconv.Itoa(n)
-		s.do("open "+file, unix.SYS_OPENAT, rUserSysctl, file, unix.O_WRONLY|unix.O_CLOEXEC, 0).into(rFile)
-		s.do("write "+file, unix.SYS_WRITE, rFile, text, len(text))
-		s.do("close "+file, unix.SYS_CLOSE, rFile)
-	}
-	for _, kind := range []string{"user", "mnt", "ipc"} {
-		limit(kind, most)
-	}
-	for _, kind := range []string{"net", "pid", "cgroup", "uts"} { // seccomp refuses them too
-		limit(kind, 0)
-	}
-}
-
-// allowContainers permits user, mount and IPC namespaces. The other kinds would expose the kernel's
-// network configuration and cgroup mounts, and a covered /proc makes a pid namespace useless.
-func allowContainers(p seccomp.Policy) {
-	const refused = unix.CLONE_NEWNET | unix.CLONE_NEWPID | unix.CLONE_NEWCGROUP | unix.CLONE_NEWUTS
-	without := func(flags uint64) seccomp.Rule {
-		allowed := seccomp.Check{All: []seccomp.Cond{{Arg: 0, Mask: flags}}, Ret: seccomp.RetAllow}
-		return seccomp.Rule{Checks: []seccomp.Check{allowed}, Default: seccomp.Errno(unix.EPERM)}
-	}
-	p.Rules[unix.SYS_CLONE] = without(refused)
-	p.Rules[unix.SYS_UNSHARE] = without(refused | unix.CLONE_NEWTIME)
-	for _, call := range []int{unix.SYS_SETNS, unix.SYS_MOUNT, unix.SYS_UMOUNT2, unix.SYS_PIVOT_ROOT, unix.SYS_CHROOT} {
-		delete(p.Rules, call)
-	}
-	// After this error, programs fall back from the newer mount API to mount(2).
-	for _, call := range []int{unix.SYS_FSOPEN, unix.SYS_OPEN_TREE} {
-		p.Rules[call] = seccomp.Rule{Default: seccomp.Errno(unix.ENOSYS)}
-	}
-}
-
 // missingLayers is Result.Weaker.
 func (s *Sandbox) missingLayers() []string {
 	names := s.rt.Weaker()
 	if !s.containers {
 		return names
 	}
-	names = append(names, abilityLandlock, layerMountFilter)
+	names = append(names, protocol.AbilityLandlock, layerMountFilter)
 	if !s.rt.CanOpenProc() {
 		names = append(names, layerOOMScore)
 	}
@@ -113,7 +78,7 @@ func (s *Sandbox) abortOwnFUSE() {
 		pids, _ = s.group.PIDs() // an error leaves the sandbox stuck, which is reported
 	}
 	s.mu.Unlock()
-	control, err := newMount("fusectl", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV|unix.MOUNT_ATTR_NOEXEC, nil)
+	control, err := linux.NewMount("fusectl", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV|unix.MOUNT_ATTR_NOEXEC, nil)
 	if err == nil {
 		defer control.Close()
 		err = s.grantedFUSE.AbortOthers(control, pids)
@@ -126,7 +91,7 @@ func (s *Sandbox) abortOwnFUSE() {
 // noteGrantedFUSE comes before the task starts.
 func (s *Sandbox) noteGrantedFUSE() (err error) {
 	if s.containers {
-		s.grantedFUSE, err = fuseconn.MountedIn(pidOf(s.pidfd))
+		s.grantedFUSE, err = fuseconn.MountedIn(linux.PIDOf(s.pidfd))
 	}
 	return err
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 func TestInteropApptainer(t *testing.T) {
@@ -28,7 +30,7 @@ func TestInteropApptainer(t *testing.T) {
 	if out, err := exec.Command(program, "build", a.Home+"/image.sif", tree).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	config := strings.Replace(readText(prefix+"/etc/apptainer/apptainer.conf"), "allow pid ns = yes", "allow pid ns = no", 1)
+	config := strings.Replace(linux.ReadText(prefix+"/etc/apptainer/apptainer.conf"), "allow pid ns = yes", "allow pid ns = no", 1)
 	mustDo(t, os.WriteFile(a.Home+"/apptainer.conf", []byte(config), 0o644))
 	job := func(script string) Spec {
 		spec := shell("PATH=" + prefix + "/bin:$PATH; " + script)

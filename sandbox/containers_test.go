@@ -13,6 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // withContainersOn holds the runtimes whose sandboxes may all use containers.
@@ -41,7 +44,7 @@ func asContainerJob(t testing.TB, spec Spec) Spec {
 	spec.Containers = true
 	if spec.Account == nil {
 		spec.Account = &HostAccount{Name: "task", UID: containerAccount, Groups: []Group{{"task", containerAccount}}}
-		spec.User = &User{taskID, taskID}
+		spec.User = &User{layout.TaskID, layout.TaskID}
 	}
 	spec.Mounts = slices.Clone(spec.Mounts)
 	for i := range spec.Mounts {
@@ -88,7 +91,7 @@ func (a attack) heldIn(t *testing.T, r *Runtime) []string {
 }
 
 func TestThreatModelNamesWhatContainersGiveUp(t *testing.T) {
-	_, section, _ := strings.Cut(readText("../docs/internals/threat-model.md"), "### A task with containers")
+	_, section, _ := strings.Cut(linux.ReadText("../docs/internals/threat-model.md"), "### A task with containers")
 	section, _, _ = strings.Cut(section, "\n#")
 	for test := range givenUpForContainers {
 		if !strings.Contains(section, "`"+test+"`") {
@@ -136,7 +139,7 @@ func TestContainersKeepTheSandboxesMounts(t *testing.T) {
 	spec.Mounts = []Mount{{Source: a.Home, Target: "/home", Writable: true}, {Source: ownedDir(t, top+"/data", 4001, 4001, 0o700), Target: "/data"}}
 	o := runSpec(t, r, spec)
 	wantOutput(t, o, works)
-	if !slices.Contains(o.Weaker, abilityLandlock) || !slices.Contains(o.Weaker, layerMountFilter) {
+	if !slices.Contains(o.Weaker, protocol.AbilityLandlock) || !slices.Contains(o.Weaker, layerMountFilter) {
 		t.Errorf("the result names %v as missing", o.Weaker)
 	}
 
@@ -216,7 +219,7 @@ type ticking struct {
 func startTicking(t *testing.T, r *Runtime, spec Spec) ticking {
 	t.Helper()
 	spec.Deadline = r.NewDeadline(true)
-	spec.Deadline.Set(bootNanos() + int64(time.Hour))
+	spec.Deadline.Set(linux.BootNanos() + int64(time.Hour))
 	s, stdout, stderr := start(t, r, spec)
 	job := ticking{s, spec.Deadline, spec.Account.Home + "/ticks", stdout, stderr}
 	job.thaw(t)
@@ -228,20 +231,20 @@ func (j ticking) outcome() outcome { return outcome{j.Wait(), j.stdout.String(),
 // freeze goes by the file, because a cgroup does not report itself frozen while a thread waits for FUSE.
 func (j ticking) freeze(t *testing.T) {
 	t.Helper()
-	j.deadline.Set(bootNanos())
+	j.deadline.Set(linux.BootNanos())
 	eventually(t, "the freeze is written", func() bool { return !j.group.Suspension().Thawed() })
-	before := len(readText(j.file))
+	before := len(linux.ReadText(j.file))
 	time.Sleep(stillFor)
-	if ticks := len(readText(j.file)) - before; ticks > 1 { // one may have been under way
+	if ticks := len(linux.ReadText(j.file)) - before; ticks > 1 { // one may have been under way
 		t.Errorf("%d writes past the deadline", ticks)
 	}
 }
 
 func (j ticking) thaw(t *testing.T) {
 	t.Helper()
-	before := len(readText(j.file))
-	j.deadline.Set(bootNanos() + int64(time.Hour))
-	eventually(t, "the sandbox runs", func() bool { return j.over() || len(readText(j.file)) > before+1 })
+	before := len(linux.ReadText(j.file))
+	j.deadline.Set(linux.BootNanos() + int64(time.Hour))
+	eventually(t, "the sandbox runs", func() bool { return j.over() || len(linux.ReadText(j.file)) > before+1 })
 	if j.over() {
 		t.Fatal(j.outcome())
 	}

@@ -13,6 +13,10 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/etcfiles"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // launcherPatience bounds the wait for one answer of the launcher. An answer
@@ -29,7 +33,7 @@ type launcherClient struct {
 	oob  []byte
 	proc *os.Process
 	dead chan struct{} // closed when the process is gone
-	etc  *etcMirror
+	etc  *etcfiles.Mirror
 	sys  *sysViews
 
 	broken atomic.Bool // the conversation failed: answers would not match requests
@@ -37,7 +41,7 @@ type launcherClient struct {
 
 // startLauncher starts one and waits until its base stands. weaker are the walls
 // that it is to do without; anything else that is missing makes it fail.
-func startLauncher(cl class, etc []string, users, groups idMap, weaker []string) (*launcherClient, error) {
+func startLauncher(cl protocol.Class, etc []string, users, groups idMap, weaker []string) (*launcherClient, error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("make the launcher's socket: %w", err)
@@ -45,7 +49,7 @@ func startLauncher(cl class, etc []string, users, groups idMap, weaker []string)
 	for _, fd := range pair {
 		for _, opt := range []int{unix.SO_SNDBUFFORCE, unix.SO_RCVBUFFORCE} {
 			// Refused without CAP_NET_ADMIN; then only very long requests fail.
-			_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, opt, 2*maxControlMessage)
+			_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, opt, 2*protocol.MaxControlMessage)
 		}
 	}
 	theirs := os.NewFile(uintptr(pair[1]), "launcher")
@@ -56,17 +60,17 @@ func startLauncher(cl class, etc []string, users, groups idMap, weaker []string)
 	}
 	c := &launcherClient{
 		conn: os.NewFile(uintptr(pair[0]), "launcher"),
-		buf:  make([]byte, maxControlMessage),
+		buf:  make([]byte, protocol.MaxControlMessage),
 		oob:  make([]byte, unix.CmsgSpace(4)),
 		dead: make(chan struct{}),
 	}
 	started := make(chan error)
-	onThread(func() { c.run(cl, theirs, users, groups, weaker, started) })
+	linux.OnThread(func() { c.run(cl, theirs, users, groups, weaker, started) })
 	if err := <-started; err != nil {
 		c.conn.Close()
 		return nil, err
 	}
-	var hello answer
+	var hello protocol.Answer
 	base := -1
 	err = c.conn.SetDeadline(time.Now().Add(launcherPatience))
 	if err == nil {
@@ -80,8 +84,8 @@ func startLauncher(cl class, etc []string, users, groups idMap, weaker []string)
 		return nil, err
 	}
 	root := os.NewFile(uintptr(base), "base")
-	owner := userIDs{uint32(users.base), uint32(groups.base)}
-	c.etc = newEtcMirror(cl.root, etc, root, owner)
+	owner := linux.UserIDs{UID: uint32(users.base), GID: uint32(groups.base)}
+	c.etc = etcfiles.NewMirror(cl.Root, etc, root, owner)
 	if c.sys, err = openSysViews(root, owner); err != nil {
 		c.Close()
 		return nil, err
@@ -91,7 +95,7 @@ func startLauncher(cl class, etc []string, users, groups idMap, weaker []string)
 
 // run keeps the launcher's process on a thread of its own: the launcher asks to
 // die with the thread that started it, and idle threads of Go may end.
-func (c *launcherClient) run(cl class, theirs *os.File, users, groups idMap, weaker []string, started chan<- error) {
+func (c *launcherClient) run(cl protocol.Class, theirs *os.File, users, groups idMap, weaker []string, started chan<- error) {
 	defer close(c.dead)
 	self, err := openLauncherProgram(cl)
 	if err != nil {
@@ -111,8 +115,8 @@ func (c *launcherClient) run(cl class, theirs *os.File, users, groups idMap, wea
 	}
 	cmd := &exec.Cmd{
 		Path:       fmt.Sprintf("/proc/self/fd/%d", self.Fd()),
-		Args:       []string{launcherName},
-		Env:        append(cl.environment(), "GOMAXPROCS=1", "GOTRACEBACK=single", withoutRseq, weakerEnv+"="+strings.Join(weaker, ",")),
+		Args:       []string{protocol.LauncherName},
+		Env:        append(cl.Environment(), "GOMAXPROCS=1", "GOTRACEBACK=single", withoutRseq, protocol.WeakerEnv+"="+strings.Join(weaker, ",")),
 		Dir:        "/",
 		Stderr:     os.Stderr,
 		ExtraFiles: []*os.File{socket},
@@ -141,8 +145,8 @@ func (c *launcherClient) run(cl class, theirs *os.File, users, groups idMap, wea
 }
 
 // openLauncherProgram never returns descriptor 3, which the socket replaces before the exec.
-func openLauncherProgram(cl class) (*os.File, error) {
-	self, err := openSelf(cl.off&ctlSelf == 0)
+func openLauncherProgram(cl protocol.Class) (*os.File, error) {
+	self, err := openSelf(cl.Off&protocol.CtlSelf == 0)
 	if err != nil {
 		return nil, err
 	}
@@ -168,9 +172,9 @@ const withoutRseq = "GLIBC_TUNABLES=glibc.pthread.rseq=0"
 
 // call sends a request with its descriptors. It returns the descriptor that
 // comes back, or -1, and the answer.
-func (c *launcherClient) call(req request, fds []int) (int, answer, error) {
-	var a answer
-	b, err := encodeJSON(req)
+func (c *launcherClient) call(req protocol.Request, fds []int) (int, protocol.Answer, error) {
+	var a protocol.Answer
+	b, err := protocol.EncodeJSON(req)
 	if err != nil {
 		return -1, a, err
 	}
@@ -182,7 +186,7 @@ func (c *launcherClient) call(req request, fds []int) (int, answer, error) {
 	if err := c.conn.SetDeadline(time.Now().Add(launcherPatience)); err != nil {
 		return -1, a, errLauncherDied
 	}
-	if err := sendFDs(c.conn, b, fds); err != nil {
+	if err := linux.SendFDs(c.conn, b, fds); err != nil {
 		c.broken.Store(true)
 		return -1, a, fmt.Errorf("%w: %w", errLauncherDied, err)
 	}
@@ -196,19 +200,19 @@ func (c *launcherClient) call(req request, fds []int) (int, answer, error) {
 // errNoDescriptor is how the kernel tells who receives one and has no number left.
 var errNoDescriptor = errors.New("the sandbox launcher's response lacks its descriptor: the node has too many files open (raise LimitNOFILE)")
 
-func (c *launcherClient) receive(a *answer) (int, error) {
-	n, fds, err := recvFDs(c.conn, c.buf, c.oob)
+func (c *launcherClient) receive(a *protocol.Answer) (int, error) {
+	n, fds, err := linux.RecvFDs(c.conn, c.buf, c.oob)
 	if err != nil || n == 0 {
-		closeAll(fds)
+		linux.CloseAll(fds)
 		c.broken.Store(true)
 		return -1, errors.Join(errLauncherDied, err)
 	}
 	if err := json.Unmarshal(c.buf[:n], a); err != nil {
-		closeAll(fds)
+		linux.CloseAll(fds)
 		return -1, fmt.Errorf("read the launcher's response: %w", err)
 	}
 	if a.Err != "" {
-		closeAll(fds)
+		linux.CloseAll(fds)
 		return -1, fmt.Errorf("sandbox launcher: %s", a.Err)
 	}
 	if len(fds) == 0 {
@@ -231,7 +235,7 @@ func (c *launcherClient) alive() bool {
 func (c *launcherClient) Close() {
 	c.conn.Close()
 	if c.etc != nil {
-		c.etc.close()
+		c.etc.Close()
 	}
 	if c.sys != nil {
 		c.sys.root.Close()

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Deadline is the moment until which a sandbox may run. The launcher enforces it, so it
@@ -70,7 +71,7 @@ type fences struct {
 	all map[uint64]*fence
 }
 
-// maxFencesPerRequest keeps a request below maxControlMessage.
+// maxFencesPerRequest keeps a request below protocol.MaxControlMessage.
 const maxFencesPerRequest = 4096
 
 // enforce hands a group's deadline to a launcher, before any of the task's code runs. init
@@ -82,7 +83,7 @@ func (d *Deadline) enforce(l *launcherClient, group *cgroup.Group, init *os.File
 	d.enforced.Store(true)
 	set := &d.machine.fences
 	f := &fence{id: set.lastID.Add(1), deadline: d, launcher: l, kill: kill, sent: d.until.Load()}
-	req := &fenceRequest{Fence: f.id, Until: f.sent}
+	req := &protocol.FenceRequest{Fence: f.id, Until: f.sent}
 	var fds []int
 	switch {
 	case d.suspends:
@@ -102,7 +103,7 @@ func (d *Deadline) enforce(l *launcherClient, group *cgroup.Group, init *os.File
 		defer members.Close()
 		fds = []int{int(init.Fd()), int(members.Fd())}
 	}
-	if _, _, err := l.call(request{Fence: req}, fds); err != nil {
+	if _, _, err := l.call(protocol.Request{Fence: req}, fds); err != nil {
 		return nil, fmt.Errorf("set the sandbox's deadline: %w", err)
 	}
 	set.mu.Lock()
@@ -128,7 +129,7 @@ func (f *fence) remove() {
 		set.mu.Lock()
 		delete(set.all, f.id)
 		set.mu.Unlock()
-		_, _, err := f.launcher.call(request{Unfence: &unfenceRequest{Fence: f.id}}, nil)
+		_, _, err := f.launcher.call(protocol.Request{Unfence: &protocol.UnfenceRequest{Fence: f.id}}, nil)
 		if err != nil {
 			_ = f.launcher.proc.Kill() // if it only hangs, it must not freeze the cgroup's next sandbox
 		}
@@ -151,17 +152,17 @@ func (set *fences) renew() error {
 	all := slices.Collect(maps.Values(set.all))
 	set.mu.Unlock()
 
-	moved := map[*launcherClient][]fenceMove{}
+	moved := map[*launcherClient][]protocol.FenceMove{}
 	for _, f := range all {
 		if until := f.deadline.until.Load(); until != f.sent {
 			f.sent = until
-			moved[f.launcher] = append(moved[f.launcher], fenceMove{Fence: f.id, Until: until})
+			moved[f.launcher] = append(moved[f.launcher], protocol.FenceMove{Fence: f.id, Until: until})
 		}
 	}
 	var failed error
 	for l, moves := range moved {
 		for part := range slices.Chunk(moves, maxFencesPerRequest) {
-			_, _, err := l.call(request{Move: &moveRequest{Moves: part}}, nil)
+			_, _, err := l.call(protocol.Request{Move: &protocol.MoveRequest{Moves: part}}, nil)
 			failed = errors.Join(failed, err)
 		}
 	}

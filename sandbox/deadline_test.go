@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/linux"
 )
 
 // startWriterUntil starts a writer in memory, with a deadline an hour away.
@@ -21,7 +22,7 @@ func startWriterUntil(t *testing.T, r *Runtime, suspend bool) (*Sandbox, *Volume
 	spec := shell(writerScript)
 	spec.Overlay = &Overlay{Volume: v, Dirs: []string{"/work"}}
 	spec.Deadline = r.NewDeadline(suspend)
-	spec.Deadline.Set(bootNanos() + int64(time.Hour))
+	spec.Deadline.Set(linux.BootNanos() + int64(time.Hour))
 	s, _, _ := start(t, r, spec)
 	t.Cleanup(func() {
 		s.Kill(EndCancelled)
@@ -35,7 +36,7 @@ func startWriterUntil(t *testing.T, r *Runtime, suspend bool) (*Sandbox, *Volume
 // suspend lets a deadline pass, and waits for the last system calls to end.
 func suspend(t *testing.T, s *Sandbox, d *Deadline) {
 	t.Helper()
-	d.Set(bootNanos() + int64(20*time.Millisecond))
+	d.Set(linux.BootNanos() + int64(20*time.Millisecond))
 	eventually(t, "the sandbox is frozen", func() bool {
 		frozen, err := s.group.Suspension().Frozen()
 		return err == nil && frozen && !s.group.Suspension().Thawed()
@@ -61,7 +62,7 @@ func TestFreezeAtTheDeadline(t *testing.T) {
 	wantNoWritesSince(t, v, writtenTo(v))
 	awaitWrites(t, neighbour)
 
-	deadline.Set(bootNanos() + int64(time.Hour))
+	deadline.Set(linux.BootNanos() + int64(time.Hour))
 	awaitWrites(t, v)
 
 	suspend(t, s, deadline)
@@ -85,7 +86,7 @@ func TestFreezeOfASaveAndASuspension(t *testing.T) {
 
 	thaw, err = s.Freeze(v, time.Minute)
 	mustDo(t, err)
-	deadline.Set(bootNanos() + int64(time.Hour))
+	deadline.Set(linux.BootNanos() + int64(time.Hour))
 	wantNoWritesSince(t, v, before)
 	mustDo(t, thaw())
 	awaitWrites(t, v)
@@ -101,7 +102,7 @@ func TestFreezeIsNotForADeadlineThatKills(t *testing.T) {
 	r := testRuntime(t, 0)
 	_, neighbour, _ := startWriterUntil(t, r, false)
 	s, _, deadline := startWriterUntil(t, r, false)
-	deadline.Set(bootNanos())
+	deadline.Set(linux.BootNanos())
 	if res := s.Wait(); res.Reason != EndLost {
 		t.Errorf("ended with %+v", res)
 	}
@@ -117,7 +118,7 @@ func TestFreezeEndsInDeathWithTheLauncher(t *testing.T) {
 	suspend(t, s, deadline)
 	before := writtenTo(v)
 	mustDo(t, r.launcher.proc.Kill())
-	deadline.Set(bootNanos() + int64(time.Hour))
+	deadline.Set(linux.BootNanos() + int64(time.Hour))
 	if res := s.Wait(); res.Reason != EndLost {
 		t.Errorf("ended with %+v", res)
 	}
@@ -140,7 +141,7 @@ func TestFreezeWhileTheNodeIsStopped(t *testing.T) {
 		s, _, deadline := startWriterUntil(t, r, true)
 		freezer := s.group.Suspension()
 		mustDo(t, json.NewEncoder(os.Stdout).Encode(stoppedNode{parent, freezer.File, freezer.Thaw, groupPIDs(t, s)}))
-		deadline.Set(bootNanos() + int64(200*time.Millisecond))
+		deadline.Set(linux.BootNanos() + int64(200*time.Millisecond))
 		mustDo(t, deadline.Confirm(), unix.Kill(os.Getpid(), unix.SIGSTOP))
 		s.Wait()
 		return

@@ -1,12 +1,12 @@
 package sandbox
 
 import (
-	"cmp"
 	"errors"
 	"math"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A node that loses its lease kills its sandboxes by itself. A node that is
@@ -18,12 +18,9 @@ import (
 //
 // This file has the deadline that all sandboxes share. See Deadline for one of their own.
 
-// errHoldOver ends a launcher whose deadline has passed.
-var errHoldOver = errors.New("the node did not renew its sandboxes' deadline: killing all of them")
-
 // Extend lets the sandboxes live for at least d from now, and, from the first
 // call on, no longer than the latest call said. It never blocks.
-func (r *Runtime) Extend(d time.Duration) { r.ExtendTo(bootNanos() + int64(d)) }
+func (r *Runtime) Extend(d time.Duration) { r.ExtendTo(linux.BootNanos() + int64(d)) }
 
 // ExtendTo is Extend with the moment itself, in nanoseconds of CLOCK_BOOTTIME,
 // for whoever decided it before: a node that is stopped between its decision
@@ -118,37 +115,6 @@ func (m *machine) endHold() {
 // hold sets the launcher's deadline, in nanoseconds of CLOCK_BOOTTIME, which
 // goes on while the machine sleeps.
 func (c *launcherClient) hold(until int64) error {
-	_, _, err := c.call(request{Hold: &holdRequest{Until: until}}, nil)
+	_, _, err := c.call(protocol.Request{Hold: &protocol.HoldRequest{Until: until}}, nil)
 	return err
-}
-
-// maxDeadlineWait bounds how late a deadline is enforced after the machine has slept,
-// which a socket's timeout does not count. The kernel also rounds long timeouts up.
-const maxDeadlineWait = 200 * time.Millisecond
-
-// armDeadline enforces the deadlines, and bounds the launcher's next wait for a request by the next one.
-func (l *launcher) armDeadline() error {
-	next, err := l.enforceFences()
-	if err != nil {
-		return err
-	}
-	if l.until != 0 {
-		if l.until <= bootNanos() {
-			return errHoldOver
-		}
-		next = min(cmp.Or(next, l.until), l.until)
-	}
-	var timeout unix.Timeval // zero means for ever
-	if next != 0 {
-		timeout = unix.NsecToTimeval(min(max(next-bootNanos(), int64(time.Microsecond)), int64(maxDeadlineWait)))
-	}
-	return unix.SetsockoptTimeval(launcherSock, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout)
-}
-
-func bootNanos() int64 {
-	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		return time.Now().UnixNano() // before Linux 2.6.39
-	}
-	return ts.Nano()
 }

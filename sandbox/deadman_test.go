@@ -3,6 +3,8 @@ package sandbox
 import (
 	"testing"
 	"time"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // A node that is stopped extends nothing: its sandboxes must end by
@@ -14,7 +16,7 @@ func TestSandboxesEndWithTheirHold(t *testing.T) {
 		s, _, _ := start(t, r, shell("trap '' TERM; sleep 1000 & wait"))
 		l := r.launcher
 		// Not by Extend, which could come later than it returns: no other one follows.
-		if err := l.hold(bootNanos() + int64(200*time.Millisecond)); err != nil {
+		if err := l.hold(linux.BootNanos() + int64(200*time.Millisecond)); err != nil {
 			t.Fatal(err)
 		}
 		if res := s.Wait(); res.Reason != EndLost {
@@ -40,12 +42,12 @@ func TestExtensionReplacesTheDeadline(t *testing.T) {
 	// On a busy machine the extension may come too late: then the next has more time.
 	for d := 300 * time.Millisecond; res.Reason != EndCancelled && d < time.Minute; d *= 10 {
 		s, _, _ := start(t, r, shell("sleep 1000"))
-		first := bootNanos() + int64(d)
+		first := linux.BootNanos() + int64(d)
 		if err := r.launcher.hold(first); err != nil {
 			t.Fatal(err)
 		}
 		r.Extend(time.Hour)
-		eventually(t, "the first deadline", func() bool { return bootNanos() > first+int64(50*time.Millisecond) })
+		eventually(t, "the first deadline", func() bool { return linux.BootNanos() > first+int64(50*time.Millisecond) })
 		s.Kill(EndCancelled)
 		res = s.Wait()
 	}
@@ -59,7 +61,7 @@ func TestOutlastMovesBothWays(t *testing.T) {
 	needRoot(t)
 	r := testRuntime(t, 0)
 	s, _, _ := start(t, r, shell("sleep 1000"))
-	r.OutlastTo(bootNanos() + int64(time.Hour))
+	r.OutlastTo(linux.BootNanos() + int64(time.Hour))
 	r.Extend(-time.Second)
 	mustDo(t, r.sendHold())
 	mustDo(t, r.sendHold()) // a launcher that was past its deadline would not have read this

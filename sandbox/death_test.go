@@ -18,13 +18,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // runNode is a node in a process of its own, for the tests that kill it: it
 // starts two sandboxes, prints the processes and waits for its end.
 func runNode(parent string) {
 	off, _ := strconv.ParseUint(os.Getenv("HOLDFAST_OFF"), 10, 32) // what it does without
-	r, err := newRuntime(Config{CgroupParent: parent, Warm: 2}, control(off))
+	r, err := newRuntime(Config{CgroupParent: parent, Warm: 2}, protocol.Control(off))
 	if err != nil {
 		panic(err)
 	}
@@ -278,7 +279,7 @@ func testKilledLauncher(t *testing.T, r *Runtime) {
 // The name alone makes nobody a launcher.
 func TestRunIfChildIsNotFooled(t *testing.T) {
 	cmd := exec.Command(os.Args[0])
-	cmd.Args = []string{launcherName}
+	cmd.Args = []string{protocol.LauncherName}
 	cmd.Env = append(os.Environ(), "HOLDFAST_PROBE=fds")
 	out, err := cmd.CombinedOutput()
 	if err != nil || !strings.HasPrefix(string(out), "0\n1\n2\n") {

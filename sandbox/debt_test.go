@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A system call goes on when its group's CPU quota is used up, and the group owes
@@ -116,7 +117,7 @@ func TestAttackDebt(t *testing.T) {
 			t.Errorf("it was gone after %v, and owed %v", took, longDebt)
 		}
 	})
-	s := startDebtor(t, testRuntime(t, ctlDebt))
+	s := startDebtor(t, testRuntime(t, protocol.CtlDebt))
 	if killLiftsQuota(t, s) {
 		t.Error("negative control: the quota was lifted")
 	}
@@ -151,7 +152,7 @@ func TestKilledNodeForgivesDebts(t *testing.T) {
 	needRoot(t)
 	kernelLends(t)
 	t.Setenv("HOLDFAST_DEBT", "1")
-	killed := func(off control) (func() int, []int) {
+	killed := func(off protocol.Control) (func() int, []int) {
 		t.Setenv("HOLDFAST_OFF", fmt.Sprint(uint32(off)))
 		parent := newParent()
 		node, pids := startNode(t, parent)
@@ -163,7 +164,7 @@ func TestKilledNodeForgivesDebts(t *testing.T) {
 		_ = node.Wait()
 		return lifted, pids
 	}
-	unprotected, _ := killed(ctlDebt)
+	unprotected, _ := killed(protocol.CtlDebt)
 	lifted, pids := killed(0)
 	began := time.Now()
 	eventually(t, "the quotas are lifted", func() bool { return lifted() == 2 })

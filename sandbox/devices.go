@@ -10,6 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // DriverDir is for the files of drivers. It is in /dev, which sandboxes on images have too, and which
@@ -50,9 +53,6 @@ type DeviceFile struct {
 	Executable bool // with Text
 }
 
-// deviceTrees are the directories that a sandbox with devices has its own of.
-var deviceTrees = [...]string{"/dev", "/sys", "/proc/driver"}
-
 const (
 	maxDeviceNodes = 512
 	maxDeviceFiles = 1 << 17 // enough to describe 8,000 PCI functions
@@ -60,21 +60,9 @@ const (
 	maxOpenScanned = 4096
 )
 
-// charDevice is a character device.
-type charDevice struct {
-	Path         string
-	Major, Minor uint32
-}
-
-// baseNodes are the devices of every sandbox.
-var baseNodes = []charDevice{
-	{"/dev/null", 1, 3}, {"/dev/zero", 1, 5}, {"/dev/full", 1, 7},
-	{"/dev/random", 1, 8}, {"/dev/urandom", 1, 9}, {"/dev/tty", 5, 0},
-}
-
-// usualNodes returns baseNodes in the form of a spec's.
+// usualNodes returns layout.BaseNodes in the form of a spec's.
 func usualNodes() (nodes []DeviceNode) {
-	for _, n := range baseNodes {
+	for _, n := range layout.BaseNodes {
 		nodes = append(nodes, DeviceNode{Path: n.Path, Major: n.Major, Minor: n.Minor})
 	}
 	return nodes
@@ -92,12 +80,12 @@ func (d *Devices) Validate() error {
 		return invalid("Devices", "%d nodes and %d files, at most %d and %d", len(d.Nodes), len(d.Files), maxDeviceNodes, maxDeviceFiles)
 	}
 	for _, n := range d.Nodes {
-		if err := validDevicePath(n.Path, deviceTrees[:1]); err != nil {
+		if err := validDevicePath(n.Path, layout.DeviceTrees[:1]); err != nil {
 			return err
 		}
 	}
 	for _, f := range d.Files {
-		if err := validDevicePath(f.Path, deviceTrees[:]); err != nil {
+		if err := validDevicePath(f.Path, layout.DeviceTrees[:]); err != nil {
 			return err
 		}
 	}
@@ -112,7 +100,7 @@ func validDevicePath(name string, trees []string) error {
 		return invalid("Devices", "%s is not below %s", name, strings.Join(trees, " or "))
 	}
 	for _, own := range []string{"/dev/shm", "/dev/pts", BuildDir, "/sys/fs"} {
-		if within(name, own) {
+		if linux.Within(name, own) {
 			return invalid("Devices", "%s lies in %s, which belongs to the sandbox", name, own)
 		}
 	}
@@ -166,12 +154,12 @@ func (c *cell) takeConfinedGroup(name string, lim Limits, d *Devices) (err error
 // does that with a value that is written with CAP_SYS_RESOURCE.
 func (c *cell) pinOOMScore() error {
 	for _, process := range []*os.File{c.pidfd, c.command} {
-		if err := os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", pidOf(process)), []byte(oomScore), 0); err != nil {
+		if err := os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", linux.PIDOf(process)), []byte(layout.OOMScore), 0); err != nil {
 			return fmt.Errorf("pin the sandbox's oom_score_adj: %w", err)
 		}
 	}
 	if !c.waits() { // otherwise the numbers may have been another's
-		return fmt.Errorf("set the sandbox up: %w", errInitGone)
+		return fmt.Errorf("set the sandbox up: %w", protocol.ErrInitGone)
 	}
 	return nil
 }
@@ -209,12 +197,4 @@ func firstNames(dir string, most int) []string {
 	defer f.Close()
 	names, _ := f.Readdirnames(most)
 	return names
-}
-
-// attachDeviceTree covers one of deviceTrees with the sandbox's own, if it has those.
-func (s *script) attachDeviceTree(mounts []int, dir string) {
-	if len(mounts) > 0 {
-		mount := mounts[slices.Index(deviceTrees[:], dir)]
-		s.do("attach its own "+dir, unix.SYS_MOVE_MOUNT, mount, "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH)
-	}
 }

@@ -10,16 +10,18 @@ import (
 	"slices"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"holdfast/chaos/suite"
 	"holdfast/client/poll"
-
-	"golang.org/x/sys/unix"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A node with an experimental major number has no driver. Opening it fails with ENXIO where that is allowed.
 const unusedMajor = 120
 
-func deviceRuntime(t *testing.T, off control) *Runtime {
+func deviceRuntime(t *testing.T, off protocol.Control) *Runtime {
 	return runtimeOf(t, Config{Devices: true}, off)
 }
 
@@ -59,7 +61,7 @@ func TestSandboxHasItsDevicesAndTheirFiles(t *testing.T) {
 // The mount of a grant ignores devices. With that wall down, the cgroup must still hold.
 func TestDeviceFilterAllowsOnlyTheSandboxesOwn(t *testing.T) {
 	suite.Mark(t, suite.CgroupV2)
-	r := deviceRuntime(t, ctlNoDev)
+	r := deviceRuntime(t, protocol.CtlNoDev)
 	dir := t.TempDir()
 	mustDo(t, os.Chmod(dir, 0o755))
 	for name, minor := range map[string]uint32{"own": 1, "readable": 2, "other": 3} {
@@ -107,7 +109,7 @@ func TestWritableProcForDevicesKeepsTheOOMScore(t *testing.T) {
 	r := deviceRuntime(t, 0)
 	const script = `(echo named >/proc/self/comm) 2>/dev/null && echo named
 		(echo 0 >/proc/self/oom_score_adj) 2>/dev/null; (echo 0 >/proc/$$/oom_score_adj) 2>/dev/null; cat /proc/self/oom_score_adj`
-	want := oomScore + "\n"
+	want := layout.OOMScore + "\n"
 	if r.CanOpenProc() {
 		want = "named\n" + want
 	}
@@ -115,7 +117,7 @@ func TestWritableProcForDevicesKeepsTheOOMScore(t *testing.T) {
 		spec.Devices.WritableProc = true
 		wantOutput(t, runSpec(t, r, spec), want)
 	}
-	wantOutput(t, runSpec(t, r, withZeros(shell(script))), oomScore+"\n")
+	wantOutput(t, runSpec(t, r, withZeros(shell(script))), layout.OOMScore+"\n")
 }
 
 func TestDevicesStayInTheirDirectories(t *testing.T) {

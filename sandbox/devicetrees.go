@@ -11,17 +11,20 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
 )
 
-// The node builds the deviceTrees of a sandbox, because only a file system that the host's root has
+// The node builds the layout.DeviceTrees of a sandbox, because only a file system that the host's root has
 // mounted can hold devices. Nothing in them comes from the task or its image.
 
-// openDeviceTrees returns a detached, read-only mount for each of deviceTrees, also along with an error.
+// openDeviceTrees returns a detached, read-only mount for each of layout.DeviceTrees, also along with an error.
 func (c *cell) openDeviceTrees(d *Devices) (trees []*os.File, err error) {
 	if d == nil {
 		return nil, nil
 	}
-	err = awaitThread(func() error {
+	err = linux.AwaitThread(func() error {
 		if err := new(stage).enter(); err != nil {
 			return err
 		}
@@ -36,7 +39,7 @@ func (c *cell) openDeviceTrees(d *Devices) (trees []*os.File, err error) {
 		if err := cmp.Or(addDeviceNodes(root, d.Nodes, c.who.host), addDeviceFiles(root, d.Files)); err != nil {
 			return err
 		}
-		for _, dir := range deviceTrees {
+		for _, dir := range layout.DeviceTrees {
 			tree, err := sealTree(dir[1:])
 			if err != nil {
 				return err
@@ -68,7 +71,7 @@ func writeUsualDev(root *os.Root) error {
 			return err
 		}
 	}
-	return furnishDev(root.Name())
+	return layout.FurnishDev(root.Name())
 }
 
 func makeNode(root *os.Root, n DeviceNode, mode uint32) error {
@@ -150,7 +153,7 @@ func bindDeviceFile(root *os.Root, name, source string) error {
 	}
 	mount := os.NewFile(uintptr(fd), source)
 	defer mount.Close()
-	if err := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: roFlags, Propagation: unix.MS_PRIVATE}); err != nil {
+	if err := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: linux.ReadOnlyAttrs, Propagation: unix.MS_PRIVATE}); err != nil {
 		return fmt.Errorf("make %s read-only: %w", source, err)
 	}
 	info, err := mount.Stat()

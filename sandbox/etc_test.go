@@ -7,48 +7,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-)
 
-func TestCopySmall(t *testing.T) {
-	from := t.TempDir()
-	for name, size := range map[string]int{"a": 10, "sub/b": 1000} {
-		file := filepath.Join(from, name)
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(file, []byte(strings.Repeat("x", size)), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := os.Symlink("/etc/shadow", filepath.Join(from, "link")); err != nil {
-		t.Fatal(err)
-	}
-	to := filepath.Join(t.TempDir(), "to")
-	if err := copySmall(from, to); err != nil {
-		t.Fatal(err)
-	}
-	b, err := os.ReadFile(filepath.Join(to, "sub/b"))
-	if err != nil || len(b) != 1000 {
-		t.Errorf("%d bytes, %v", len(b), err)
-	}
-	if link, err := os.Readlink(filepath.Join(to, "link")); link != "/etc/shadow" {
-		t.Errorf("the link became %q, %v", link, err)
-	}
-	if st, err := os.Stat(filepath.Join(to, "a")); err != nil || st.Mode().Perm() != 0o444 {
-		t.Errorf("%v, %v", st, err)
-	}
-	// What is large is left out whole.
-	if err := os.WriteFile(filepath.Join(from, "z"), make([]byte, maxCopiedBytes), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	to += "2"
-	if err := copySmall(from, to); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Lstat(to); err == nil {
-		t.Error("part of a large folder was copied")
-	}
-}
+	"holdfast/sandbox/internal/etcfiles"
+)
 
 // What others may not read stays unread: the launcher is nobody on the host.
 func TestEtcShowsNothingClosed(t *testing.T) {
@@ -88,7 +49,7 @@ func TestEtcFollowsTheHost(t *testing.T) {
 		mustDo(t, os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name+"~", []byte(text+"\n"), mode), os.Rename(name+"~", name))
 	}
 	const bundle = "ssl/certs/ca-certificates.crt"
-	put(libraryCache, "libraries", 0o644)
+	put(etcfiles.LibraryCache, "libraries", 0o644)
 	put("services", "services", 0o644)
 	r := runtimeOf(t, Config{CgroupParent: newParent(), Root: root, Warm: 1}, 0)
 	show := shell(`cd /etc; for f in hostname ld.so.cache services protocols ` + bundle + `; do [ -e $f ] && read x <$f && echo $x; done`)
@@ -97,7 +58,7 @@ func TestEtcFollowsTheHost(t *testing.T) {
 	defer running.Wait()
 	defer running.Kill(EndCancelled)
 
-	put(libraryCache, "more libraries", 0o644)
+	put(etcfiles.LibraryCache, "more libraries", 0o644)
 	put(bundle, "one CA", 0o644)
 	put("protocols", "for root and its group", 0o640)
 	mustDo(t, os.Remove(root+"/etc/services"))

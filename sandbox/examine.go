@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"slices"
+
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Examination is what one look at this machine found.
@@ -33,7 +35,7 @@ func Examine(ctx context.Context, cfg Config) (Examination, error) {
 	return examineOn(ctx, readHostFacts(), cfg, 0)
 }
 
-func examineOn(ctx context.Context, host hostFacts, cfg Config, off control) (e Examination, err error) {
+func examineOn(ctx context.Context, host hostFacts, cfg Config, off protocol.Control) (e Examination, err error) {
 	r, err := newRuntimeOn(host, cfg, off)
 	if err != nil {
 		return e, err

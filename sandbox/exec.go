@@ -14,6 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/lateoutput"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 	"holdfast/sandbox/internal/ttymodes"
 )
 
@@ -86,11 +88,11 @@ func (s *Sandbox) Exec(ctx context.Context, c Command) (*Process, error) {
 		return nil, fmt.Errorf("create the command's socket: %w", err)
 	}
 	if _, err := unix.FcntlInt(uintptr(pair[0]), unix.F_SETFL, unix.O_NONBLOCK); err != nil {
-		closeAll(pair[:])
+		linux.CloseAll(pair[:])
 		return nil, err
 	}
 	if len(task) > os.Getpagesize() { // less fits into the smallest buffer
-		_ = unix.SetsockoptInt(pair[0], unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 2*msgSize) // sending reports a lack of space
+		_ = unix.SetsockoptInt(pair[0], unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 2*protocol.MsgSize) // sending reports a lack of space
 	}
 	p := &Process{sandbox: s, ended: make(chan struct{}), conn: os.NewFile(uintptr(pair[0]), "exec"), terminal: c.Terminal, killRemaining: c.KillRemaining}
 	p.ending = c.Ending
@@ -105,10 +107,10 @@ func (s *Sandbox) Exec(ctx context.Context, c Command) (*Process, error) {
 	}
 	if err != nil {
 		p.cancel(nil)
-		closeFiles(append(p.outputs, p.conn, p.stdin))
+		linux.CloseFiles(append(p.outputs, p.conn, p.stdin))
 		return nil, err
 	}
-	if rep, err := p.nextReport(); err != nil || rep.Kind != reportCommand {
+	if rep, err := p.nextReport(); err != nil || rep.Kind != protocol.ReportCommand {
 		p.failure = p.result(rep, err)
 	} else if p.pid, p.supervisor = int(rep.Step), int(rep.Status); p.stop() {
 		p.stop = context.AfterFunc(p.ctx, p.end)
@@ -118,10 +120,10 @@ func (s *Sandbox) Exec(ctx context.Context, c Command) (*Process, error) {
 	return p, nil
 }
 
-func (p *Process) nextReport() (report, error) {
-	rep, _, err := receive(p.conn)
+func (p *Process) nextReport() (protocol.Report, error) {
+	rep, _, err := protocol.Receive(p.conn)
 	if errors.Is(err, unix.ECONNRESET) { // the task was left unread, but a report may follow
-		if last, _, again := receive(p.conn); again == nil {
+		if last, _, again := protocol.Receive(p.conn); again == nil {
 			return last, nil
 		}
 	}
@@ -131,8 +133,8 @@ func (p *Process) nextReport() (report, error) {
 func (p *Process) startWithPipes(sock int, task []byte, noStdin bool) error {
 	theirs := []int{sock}
 	uid, gid := p.sandbox.who.host.ids()
-	defer func() { closeAll(theirs) }()
-	for i := range numStreams {
+	defer func() { linux.CloseAll(theirs) }()
+	for i := range protocol.NumStreams {
 		var ends [2]int
 		if err := unix.Pipe2(ends[:], unix.O_CLOEXEC); err != nil {
 			return fmt.Errorf("create the command's pipes: %w", err)
@@ -157,7 +159,7 @@ func (p *Process) startWithPipes(sock int, task []byte, noStdin bool) error {
 			return err
 		}
 	}
-	if err := sendFDs(p.conn, task, nil); err != nil {
+	if err := linux.SendFDs(p.conn, task, nil); err != nil {
 		return err
 	}
 	return p.sandbox.requestExec(p.ctx, theirs)
@@ -169,7 +171,7 @@ func (p *Process) startInTerminal(sock int, task []byte, c Command) error {
 	if err != nil {
 		return err
 	}
-	rep, master, err := receive(p.conn)
+	rep, master, err := protocol.Receive(p.conn)
 	if master < 0 {
 		return errors.New(p.result(rep, err).Message)
 	}
@@ -179,8 +181,8 @@ func (p *Process) startInTerminal(sock int, task []byte, c Command) error {
 	if err := ttymodes.Set(master, c.TerminalModes); err != nil {
 		return fmt.Errorf("set the terminal's modes: %w", err)
 	}
-	binary.NativeEndian.PutUint32(task[taskHead-4:], taskTerminal)
-	if err := sendFDs(p.conn, task, nil); !errors.Is(err, unix.EPIPE) {
+	binary.NativeEndian.PutUint32(task[protocol.TaskHead-4:], protocol.TaskTerminal)
+	if err := linux.SendFDs(p.conn, task, nil); !errors.Is(err, unix.EPIPE) {
 		return err
 	}
 	return nil // Wait reports why the supervisor is gone
@@ -190,7 +192,7 @@ func (s *Sandbox) requestExec(ctx context.Context, fds []int) error {
 	// The task is sent on the same socket, and the init must not be the one to read it.
 	for !s.taskRead.Load() && ctx.Err() == nil {
 		unread := 0
-		_ = withFD(s.conn, func(fd int) (err error) { // after an error, sending fails too
+		_ = linux.WithFD(s.conn, func(fd int) (err error) { // after an error, sending fails too
 			unread, err = unix.IoctlGetInt(fd, unix.SIOCOUTQ)
 			return err
 		})
@@ -203,10 +205,10 @@ func (s *Sandbox) requestExec(ctx context.Context, fds []int) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if s.over() || sendFDs(s.conn, []byte{0}, fds) != nil {
+	if s.over() || linux.SendFDs(s.conn, []byte{0}, fds) != nil {
 		return errEnded
 	}
-	return signalFD(s.pidfd, execSignal, 0)
+	return linux.SignalFD(s.pidfd, protocol.ExecSignal, 0)
 }
 
 // withGroup calls read if the cgroups are still this sandbox's.
@@ -235,7 +237,7 @@ func (p *Process) CloseStdin() {
 
 // Resize sets the size of the terminal, if there is one.
 func (p *Process) Resize(rows, columns uint16) {
-	_ = withFD(p.stdin, func(fd int) error { // it may be closed, or no terminal
+	_ = linux.WithFD(p.stdin, func(fd int) error { // it may be closed, or no terminal
 		return unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: rows, Col: columns})
 	})
 }
@@ -289,7 +291,7 @@ func (p *Process) copyOutput(w io.Writer, r *os.File) {
 	_, err := io.CopyBuffer(w, struct{ io.Reader }{r}, *buf)
 	open := errors.Is(err, os.ErrDeadlineExceeded)
 	for left, n := maxLeftover, 0; open && left > 0; left -= n {
-		_ = withFD(r, func(fd int) (err error) { // n is negative if the pipe is empty
+		_ = linux.WithFD(r, func(fd int) (err error) { // n is negative if the pipe is empty
 			n, err = unix.Read(fd, *buf)
 			return err
 		})
@@ -323,14 +325,14 @@ func (s *Sandbox) discard(r *os.File) {
 	}
 }
 
-func (p *Process) result(rep report, err error) Result {
+func (p *Process) result(rep protocol.Report, err error) Result {
 	status, timedOut := syscall.WaitStatus(rep.Status), errors.Is(p.ctx.Err(), context.DeadlineExceeded)
 	res, limits := Result{ExitCode: -1}, p.sandbox.limits
 	var kills int64
 	var pidsReached bool
 	p.sandbox.withGroup(func() {
 		kills = p.sandbox.group.OOMKills() - p.oomKills
-		pidsReached = (err != nil || rep.Kind != reportExited) && p.sandbox.group.PIDsReached()
+		pidsReached = (err != nil || rep.Kind != protocol.ReportExited) && p.sandbox.group.PIDsReached()
 	})
 	outOfMemory := kills > 0
 	if outOfMemory { // a pipeline or a build tool may hide it
@@ -346,8 +348,8 @@ func (p *Process) result(rep report, err error) Result {
 		res.Reason, res.Message = EndStartFailed, fmt.Sprintf("the task is at its limit of %d processes, and a command needs two more", limits.PIDs)
 	case err != nil:
 		res.Reason, res.Message = EndLost, "the task ended or was killed before the command finished"
-	case rep.Kind == reportExecFailed:
-		res.Reason, res.Message = EndStartFailed, startFailure(rep)
+	case rep.Kind == protocol.ReportExecFailed:
+		res.Reason, res.Message = EndStartFailed, protocol.StartFailure(rep)
 	case status.Signaled():
 		res.Reason, res.Signal = EndSignal, unix.SignalName(status.Signal())
 	default:

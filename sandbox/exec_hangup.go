@@ -1,6 +1,10 @@
 package sandbox
 
-import "context"
+import (
+	"context"
+
+	"holdfast/sandbox/internal/linux"
+)
 
 // CloseStdout makes the command's further writes to its standard output fail, unless that is a terminal.
 func (p *Process) CloseStdout() {
@@ -12,7 +16,7 @@ func (p *Process) CloseStdout() {
 // HangUp closes the command's streams. Only a command in a terminal gets a signal, which is SIGHUP.
 func (p *Process) HangUp() {
 	p.stdin.Close()
-	closeFiles(p.outputs)
+	linux.CloseFiles(p.outputs)
 }
 
 // awaitOutputs is for Command.AwaitOutputs, once the command has exited.

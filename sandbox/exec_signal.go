@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 const (
@@ -35,7 +35,7 @@ func (p *Process) KillCommand() {
 	var pids []int
 	p.sandbox.withGroup(func() { pids, _ = p.sandbox.group.PIDs() }) // none once the sandbox is gone
 	for _, pid := range pids {
-		if p.ctx.Err() == nil && lastNumber(readText(fmt.Sprintf("/proc/%d/status", pid)), "NSpid") == p.pid {
+		if p.ctx.Err() == nil && linux.StatusNumber(linux.ReadText(fmt.Sprintf("/proc/%d/status", pid)), "NSpid") == p.pid {
 			_ = unix.Kill(pid, unix.SIGKILL) // it may have exited since
 		}
 	}
@@ -104,38 +104,17 @@ func (p *Process) members(all bool) []int {
 	var supervisor int
 	var chosen []int
 	for _, pid := range pids {
-		status := readText(fmt.Sprintf("/proc/%d/status", pid))
-		parent := lastNumber(status, "PPid")
+		status := linux.ReadText(fmt.Sprintf("/proc/%d/status", pid))
+		parent := linux.StatusNumber(status, "PPid")
 		children[parent] = append(children[parent], pid)
-		if lastNumber(status, "NSpid") == p.supervisor {
+		if linux.StatusNumber(status, "NSpid") == p.supervisor {
 			supervisor = pid
-		} else if lastNumber(status, "NSpgid") == p.pid {
+		} else if linux.StatusNumber(status, "NSpgid") == p.pid {
 			chosen = append(chosen, pid)
 		}
 	}
 	if all && supervisor != 0 {
-		return descendantsOf(supervisor, children, len(pids))
+		return linux.DescendantsOf(supervisor, children, len(pids))
 	}
 	return chosen
-}
-
-// descendantsOf visits at most limit processes, because reused IDs could form a cycle.
-func descendantsOf(pid int, children map[int][]int, limit int) []int {
-	found := children[pid]
-	for i := 0; i < len(found) && i < limit; i++ {
-		found = append(found, children[found[i]]...)
-	}
-	return found
-}
-
-// lastNumber returns the end of a line of /proc/PID/status, which for an ID is its
-// value in the innermost namespace, or -1.
-func lastNumber(status, field string) int {
-	_, after, _ := strings.Cut(status, "\n"+field+":")
-	line, _, _ := strings.Cut(after, "\n")
-	n, err := strconv.Atoi(line[strings.LastIndexByte(line, '\t')+1:])
-	if err != nil {
-		return -1
-	}
-	return n
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 func idleSandbox(t *testing.T, r *Runtime, limits Limits) *Sandbox {
@@ -43,7 +45,7 @@ func TestExecHasTheTasksIsolation(t *testing.T) {
 				t.Fatalf("no %q in:\n%s", fact, want)
 			}
 		}
-		if landlockABI() > 0 && !strings.Contains(want, "landlocked") {
+		if linux.LandlockABI() > 0 && !strings.Contains(want, "landlocked") {
 			t.Error("the Landlock probe shows nothing")
 		}
 		for _, terminal := range []bool{false, true} {

@@ -8,13 +8,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // nsNames are the kinds of namespaces as people know them.
 var nsNames = map[string]string{"mnt": "mount", "net": "network"}
 
 func (h hostFacts) namespaceRows(r *rows) {
-	for _, ns := range namespaces {
+	for _, ns := range layout.Namespaces {
 		name := ns
 		if long := nsNames[ns]; long != "" {
 			name = long
@@ -22,7 +24,7 @@ func (h hostFacts) namespaceRows(r *rows) {
 		name += "_namespace"
 		sysctl := "user.max_" + ns + "_namespaces"
 		need, ok := NeedRequired, h.namespaces[ns] && h.nsLimits[ns] > 0
-		if name == abilityTime {
+		if name == protocol.AbilityTime {
 			need = NeedExplicit
 		}
 		detail, remedy := fmt.Sprintf("%s is %d", sysctl, h.nsLimits[ns]), "sysctl -w "+sysctl+"=15000"
@@ -103,7 +105,7 @@ func (h hostFacts) landlockRows(r *rows) {
 	if h.waivesLandlock() {
 		detail = "ABI 1 is not used, because it denies renames across directories"
 	}
-	r.add(NeedExplicit, abilityLandlock, h.landlock > 0 && !h.waivesLandlock(), detail, "run Linux 5.19 or newer with landlock in the list of security modules (lsm=)")
+	r.add(NeedExplicit, protocol.AbilityLandlock, h.landlock > 0 && !h.waivesLandlock(), detail, "run Linux 5.19 or newer with landlock in the list of security modules (lsm=)")
 	detail = "abstract sockets and signals stay within the sandbox, as by its namespaces"
 	if h.landlock < 6 {
 		detail = fmt.Sprintf("ABI %d (needs 6); only namespaces isolate abstract sockets and signals", h.landlock)
@@ -169,16 +171,16 @@ func (h hostFacts) noteRows(r *rows) {
 	limits := r.add(NeedNote, "rlimits", true, "", "")
 	limits.Enforced = true
 	var have, low []string
-	for _, l := range taskLimits() {
-		name := rlimitNames[l.resource]
-		if l.hard != unix.RLIM_INFINITY {
-			have = append(have, fmt.Sprintf("%s %d", name, l.hard))
+	for _, l := range layout.TaskLimits() {
+		name := rlimitNames[l.Resource]
+		if l.Hard != unix.RLIM_INFINITY {
+			have = append(have, fmt.Sprintf("%s %d", name, l.Hard))
 		}
-		if l.resource == unix.RLIMIT_NOFILE && l.hard < hardOpenFiles {
+		if l.Resource == unix.RLIMIT_NOFILE && l.Hard < layout.HardOpenFiles {
 			low = append(low, name)
 		}
 	}
-	have = append(have, fmt.Sprintf("watches %d (at most %d)", inotify().watches, inotify().maxWatches))
+	have = append(have, fmt.Sprintf("watches %d (at most %d)", layout.Inotify().Watches, layout.Inotify().MaxWatches))
 	limits.Detail = strings.Join(have, ", ")
 	if len(low) > 0 {
 		limits.Remedy = "raise the node's hard limit of open files: LimitNOFILE= in its systemd unit"

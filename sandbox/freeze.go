@@ -4,28 +4,22 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/cgroup"
-)
-
-// The ioctls of linux/fs.h.
-const (
-	ioctlFreeze = 0xC0045877
-	ioctlThaw   = 0xC0045878
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/loopfs"
+	"holdfast/sandbox/internal/rawclone"
 )
 
 // Why a freeze did not last until its thaw.
 var (
-	ErrFreezeTimeout     = errors.New("the freeze lasted too long")
-	ErrFreezeInterrupted = errors.New("the sandbox ended while it was frozen")
+	ErrFreezeTimeout     = rawclone.ErrFreezeTimeout
+	ErrFreezeInterrupted = rawclone.ErrFreezeInterrupted
 )
 
 // Freeze keeps the sandbox from changing a volume until thaw is called.
@@ -41,7 +35,7 @@ func (s *Sandbox) Freeze(v *Volume, timeout time.Duration) (thaw func() error, e
 	if err != nil {
 		return nil, err
 	}
-	defer closeFiles([]*os.File{init, launcher})
+	defer linux.CloseFiles([]*os.File{init, launcher})
 	if !v.onDisk {
 		return s.pause(init, launcher, timeout)
 	}
@@ -53,16 +47,16 @@ func (v *Volume) freeze(init, launcher *os.File, timeout time.Duration) (thaw fu
 	if err := v.checkDevice(); err != nil {
 		return nil, err
 	}
-	target, err := duplicateFile(v.dir)
+	target, err := linux.DuplicateFile(v.dir)
 	if err != nil {
 		return nil, err
 	}
-	freeze := guardCall{trap: unix.SYS_IOCTL, request: ioctlFreeze}
-	guard, err := startFreezeGuard(target, init, launcher, freeze, guardCall{trap: unix.SYS_IOCTL, request: ioctlThaw}, timeout)
+	freeze := rawclone.GuardCall{Trap: unix.SYS_IOCTL, Request: loopfs.IoctlFreeze}
+	guard, err := rawclone.StartFreezeGuard(target, init, launcher, freeze, rawclone.GuardCall{Trap: unix.SYS_IOCTL, Request: loopfs.IoctlThaw}, timeout)
 	if err != nil {
 		return nil, fmt.Errorf("freeze the volume: %w", err)
 	}
-	return guard.release, nil
+	return guard.Release, nil
 }
 
 // duplicateConns returns the sockets that hang up when the init and the launcher end.
@@ -81,7 +75,7 @@ func (s *Sandbox) duplicateConns() (init, launcher *os.File, err error) {
 
 // duplicateConn returns a socket for a freeze guard to watch. A closed one belongs to a sandbox that has ended.
 func duplicateConn(conn *os.File) (*os.File, error) {
-	duplicate, err := duplicateFile(conn)
+	duplicate, err := linux.DuplicateFile(conn)
 	if errors.Is(err, os.ErrClosed) {
 		return nil, ErrFreezeInterrupted
 	}
@@ -123,8 +117,8 @@ func (s *Sandbox) pauseProcesses(init, launcher *os.File, timeout time.Duration)
 	if err != nil {
 		return nil, err
 	}
-	freeze := guardCall{trap: unix.SYS_WRITE, text: freezer.Freeze}
-	guard, err := startFreezeGuard(target, init, launcher, freeze, guardCall{trap: unix.SYS_WRITE, text: freezer.Thaw}, timeout)
+	freeze := rawclone.GuardCall{Trap: unix.SYS_WRITE, Text: freezer.Freeze}
+	guard, err := rawclone.StartFreezeGuard(target, init, launcher, freeze, rawclone.GuardCall{Trap: unix.SYS_WRITE, Text: freezer.Thaw}, timeout)
 	if err != nil {
 		return nil, fmt.Errorf("pause the sandbox: %w", err)
 	}
@@ -145,10 +139,10 @@ func (s *Sandbox) pauseProcesses(init, launcher *os.File, timeout time.Duration)
 		case freezer.Thawed(): // as by Kill
 			err = ErrFreezeInterrupted
 		case time.Since(began) > pausePatience && freezer.MayStall():
-			guard.repeat()
+			guard.Repeat()
 		}
 		if err != nil {
-			return nil, cmp.Or(guard.release(), err)
+			return nil, cmp.Or(guard.Release(), err)
 		}
 		if frozen {
 			break
@@ -157,7 +151,7 @@ func (s *Sandbox) pauseProcesses(init, launcher *os.File, timeout time.Duration)
 	}
 	return func() error {
 		thawed := freezer.Thawed() // as by Kill
-		err := guard.release()
+		err := guard.Release()
 		freezer.Leave()
 		if err == nil && thawed {
 			return ErrFreezeInterrupted
@@ -174,35 +168,11 @@ func (v *Volume) checkDevice() error {
 		return err
 	}
 	device, _ := os.Readlink(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev))) // tmpfs has none
-	loop := openLoopOf(filepath.Base(device), v.image)
+	loop := loopfs.OpenLoopOf(filepath.Base(device), v.image)
 	if loop == nil {
 		return errors.New("only a volume on its own loop device can be frozen")
 	}
 	return loop.Close()
-}
-
-// backingName returns the last element of the path of a loop device's file, or ".".
-func backingName(device string) string {
-	file := strings.TrimSpace(readText("/sys/block/" + device + "/loop/backing_file"))
-	return filepath.Base(strings.TrimSuffix(file, " (deleted)"))
-}
-
-// openLoopOf opens a device if it is a loop device for this file, and otherwise returns nil.
-func openLoopOf(device string, image fs.FileInfo) *os.File {
-	// The name stands in for the file's device number, which Btrfs reports inconsistently.
-	if image == nil || backingName(device) != image.Name() {
-		return nil
-	}
-	loop, err := openDevice(device, unix.S_IFBLK, "/sys/block")
-	if err != nil {
-		return nil
-	}
-	status, err := unix.IoctlLoopGetStatus64(int(loop.Fd()))
-	if err != nil || status.Inode != image.Sys().(*syscall.Stat_t).Ino {
-		loop.Close()
-		return nil
-	}
-	return loop
 }
 
 // thawTimeout is how long the start of a node waits for volumes that are still being flushed.
@@ -224,18 +194,18 @@ func ThawVolumes(files []string) error {
 	pending := 0
 	for _, dir := range devices {
 		device := filepath.Base(dir)
-		file, ours := byName[backingName(device)]
+		file, ours := byName[loopfs.BackingName(device)]
 		if !ours {
 			continue
 		}
-		image, _ := os.Stat(file)         // a file that is gone matches no device
-		loop := openLoopOf(device, image) // while it is open, the file stays locked
+		image, _ := os.Stat(file)                // a file that is gone matches no device
+		loop := loopfs.OpenLoopOf(device, image) // while it is open, the file stays locked
 		if loop == nil {
 			continue
 		}
 		pending++
 		go func() {
-			err := thawLoop(loop)
+			err := loopfs.ThawLoop(loop)
 			if err != nil {
 				err = fmt.Errorf("thaw %s: %w", file, err)
 			}
@@ -255,22 +225,3 @@ func ThawVolumes(files []string) error {
 }
 
 var errStillFlushing = errors.New("a volume is still being written to disk, and can be opened only afterwards")
-
-// thawLoop closes the device.
-func thawLoop(loop *os.File) error {
-	defer loop.Close()
-	mount, err := mountLoop(loop) // a second mount of the same file system
-	if err != nil {
-		return err
-	}
-	defer mount.Close()
-	dir, err := os.Open(procPath(mount))
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	if err := unix.IoctlSetInt(int(dir.Fd()), ioctlThaw, 0); err != unix.EINVAL { // it was not frozen
-		return err
-	}
-	return nil
-}

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/linux"
 )
 
 const (
@@ -78,7 +79,7 @@ func awaitStuckWriter(t *testing.T, s *Sandbox, v *Volume) {
 	mustDo(t, err)
 	eventually(t, "the writer is stuck", func() bool {
 		return slices.ContainsFunc(holdings.PIDs, func(pid int) bool {
-			return strings.Contains(readText(fmt.Sprintf("/proc/%d/stat", pid)), ") D ")
+			return strings.Contains(linux.ReadText(fmt.Sprintf("/proc/%d/stat", pid)), ") D ")
 		})
 	})
 }
@@ -199,7 +200,7 @@ type frozenNode struct {
 func childProcesses() (pids []int) {
 	lists, _ := filepath.Glob("/proc/self/task/*/children")
 	for _, list := range lists {
-		for field := range strings.FieldsSeq(readText(list)) {
+		for field := range strings.FieldsSeq(linux.ReadText(list)) {
 			pid, _ := strconv.Atoi(field)
 			pids = append(pids, pid)
 		}
@@ -317,12 +318,6 @@ func TestVolumeKeepsNanoseconds(t *testing.T) {
 	mustDo(t, v.Upper().Chtimes(".", at, at))
 	if info, err := v.Upper().Stat("."); err != nil || !info.ModTime().Equal(at) {
 		t.Errorf("got %v, %v", info.ModTime(), err)
-	}
-}
-
-func TestBtrfsGetsNoDirectIO(t *testing.T) {
-	if loopFlags(unix.BTRFS_SUPER_MAGIC)&unix.LO_FLAGS_DIRECT_IO != 0 || loopFlags(unix.EXT4_SUPER_MAGIC)&unix.LO_FLAGS_DIRECT_IO == 0 {
-		t.Error("direct I/O is for all hosts but Btrfs")
 	}
 }
 

@@ -1,23 +1,24 @@
 package sandbox
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"os"
 	"slices"
-	"syscall"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/net/ipv4"
-	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/netns"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // GatewayAddress is the name server in a sandbox's /etc/resolv.conf. It is from the
 // range that RFC 2544 reserves, so no real host has it.
-const GatewayAddress = "198.18.0.1"
+const GatewayAddress = layout.GatewayAddress
 
 // listenerPort is one that no program wants: a task cannot bind it beside the gateway.
 const listenerPort = 1
@@ -34,7 +35,7 @@ type Gateway struct {
 	// A reply must name the address of its query as its source.
 	DNS *net.UDPConn
 
-	steering *steering
+	steering *netns.Steering
 	loopback []netip.AddrPort
 
 	raw     *ipv4.RawConn // nil after rawErr, which only HoldHandshakes reports
@@ -54,7 +55,7 @@ func (s *Sandbox) OpenGateway() (g *Gateway, err error) {
 		return nil, err
 	}
 	defer ns.Close()
-	err = inNetwork(ns, func() (err error) {
+	err = netns.Do(ns, func() (err error) {
 		g, err = s.newGateway(ns)
 		return err
 	})
@@ -63,7 +64,7 @@ func (s *Sandbox) OpenGateway() (g *Gateway, err error) {
 
 // newGateway must run in the network namespace ns.
 func (s *Sandbox) newGateway(ns *os.File) (*Gateway, error) {
-	if s.rt.off&ctlNet != 0 {
+	if s.rt.off&protocol.CtlNet != 0 {
 		return nil, errors.New("a gateway needs a network namespace of the sandbox's own")
 	}
 	g, err := newGateway(ns)
@@ -74,7 +75,7 @@ func (s *Sandbox) newGateway(ns *os.File) (*Gateway, error) {
 }
 
 func newGateway(ns *os.File) (*Gateway, error) {
-	steering, err := newSteering(ns)
+	steering, err := netns.NewSteering(ns)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the node needs Linux 5.9 and permission to call bpf", err)
 	}
@@ -87,37 +88,23 @@ func newGateway(ns *os.File) (*Gateway, error) {
 }
 
 func (g *Gateway) listen() (err error) {
-	if err := routeAllToLoopback(); err != nil {
+	if err := netns.RouteAllToLoopback(); err != nil {
 		return fmt.Errorf("add the gateway's route: %w", err)
 	}
-	if g.Listener, err = listenTCP(netip.MustParseAddr(GatewayAddress).As4(), listenerPort); err != nil {
+	if g.Listener, err = netns.ListenTCP(netip.MustParseAddr(GatewayAddress).As4(), listenerPort); err != nil {
 		return fmt.Errorf("open the gateway's socket: %w", err)
 	}
 	// Each connection occupies the port that the task has dialled, and inherits the option.
-	if err := withFD(g.Listener, sharePort); err != nil {
+	if err := linux.WithFD(g.Listener, netns.SharePort); err != nil {
 		return fmt.Errorf("open the gateway's socket: %w", err)
 	}
-	dns, err := listenPacket("udp4", "0.0.0.0:53", sharePort)
+	dns, err := netns.ListenPacket("udp4", "0.0.0.0:53", netns.SharePort)
 	if err != nil {
 		return fmt.Errorf("open the name server's socket: %w", err)
 	}
 	g.DNS = dns.(*net.UDPConn)
-	g.raw, g.rawErr = openRawSocket()
-	return g.steering.add(everythingOutside, g.Listener)
-}
-
-// sharePort lets a task run a server of its own on the port of one of the gateway's sockets.
-func sharePort(socket int) error {
-	return unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
-}
-
-// listenPacket calls prepare before the socket is bound.
-func listenPacket(network, address string, prepare func(socket int) error) (net.PacketConn, error) {
-	config := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) (err error) {
-		closed := socket.Control(func(fd uintptr) { err = prepare(int(fd)) })
-		return errors.Join(closed, err)
-	}}
-	return config.ListenPacket(context.Background(), network, address)
+	g.raw, g.rawErr = netns.OpenRawSocket()
+	return g.steering.Add(netns.EverythingOutside, g.Listener)
 }
 
 // SetLoopback has Listener also take the connections to these IPv4 loopback addresses,
@@ -134,18 +121,18 @@ func (g *Gateway) SetLoopback(addrs []netip.AddrPort) error {
 	}
 	for _, addr := range g.loopback {
 		if !slices.Contains(addrs, addr) {
-			g.steering.remove(addr)
+			g.steering.Remove(addr)
 		}
 	}
 	g.loopback = slices.Clone(addrs)
 	if g.holding {
-		if err := watchHandshakes(g.raw, addrs); err != nil {
+		if err := netns.WatchHandshakes(g.raw, addrs); err != nil {
 			return err
 		}
 	}
 	for _, addr := range addrs {
 		g.beforeSteering(addr.Port()) // see Sandbox.Dial
-		if err := g.steering.add(addr, g.Listener); err != nil {
+		if err := g.steering.Add(addr, g.Listener); err != nil {
 			return err
 		}
 	}
@@ -175,14 +162,47 @@ func (g *Gateway) Close() {
 	if g.raw != nil {
 		g.raw.Close()
 	}
-	g.steering.close()
+	g.steering.Close()
 }
 
-// routeAllToLoopback is: ip route replace local 0.0.0.0/0 dev lo src 127.0.0.1
-func routeAllToLoopback() error {
-	const loopbackIndex = 1 // in every network namespace
-	return netlink.RouteReplace(&netlink.Route{
-		Type: unix.RTN_LOCAL, Dst: onLink(netip.IPv4Unspecified(), 0), LinkIndex: loopbackIndex, Src: net.IPv4(127, 0, 0, 1),
-		Table: unix.RT_TABLE_LOCAL, Protocol: unix.RTPROT_STATIC, Scope: netlink.SCOPE_HOST,
-	})
+// Handshake is a connect call in the sandbox that waits for Accept or Refuse. While it
+// waits, the sandbox's kernel repeats it after a second, and then at growing intervals.
+type Handshake struct {
+	// Source is the RemoteAddr, and Destination the Gateway.Destination, of its connection.
+	Source, Destination netip.AddrPort
+
+	socket *ipv4.RawConn
+	syn    netns.SYN
 }
+
+// HoldHandshakes keeps each new connection from Listener until the caller has taken it from
+// NextHandshake and accepted it. After an error, Listener goes on accepting all of them.
+// Calls must not overlap with SetLoopback or Close.
+func (g *Gateway) HoldHandshakes() error {
+	if g.rawErr != nil {
+		return fmt.Errorf("open the gateway's raw socket: %w", g.rawErr)
+	}
+	if err := netns.WatchHandshakes(g.raw, g.loopback); err != nil {
+		return err
+	}
+	if err := netns.HoldHandshakes(g.Listener); err != nil {
+		return err
+	}
+	g.holding = true
+	return nil
+}
+
+// NextHandshake waits for one. It needs HoldHandshakes, and returns net.ErrClosed after Close.
+func (g *Gateway) NextHandshake() (*Handshake, error) {
+	syn, err := netns.ReadSYN(g.raw)
+	if err != nil {
+		return nil, err
+	}
+	return &Handshake{Source: syn.Source, Destination: g.withoutAlias(syn.Destination), socket: g.raw, syn: syn}, nil
+}
+
+// Accept lets the connection reach Listener, unless the program has given up.
+func (h *Handshake) Accept() error { return h.syn.Accept(h.socket) }
+
+// Refuse makes connect fail with ECONNREFUSED.
+func (h *Handshake) Refuse() error { return h.syn.Refuse(h.socket) }

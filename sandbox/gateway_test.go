@@ -10,9 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/net/ipv4"
-
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/netns"
 )
 
 // greet tells each connection to a gateway the address that it dialled.
@@ -107,7 +106,7 @@ func TestGatewayHoldsHandshakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	loopback := []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:22"), netip.MustParseAddrPort("127.0.0.1:23")}
-	for port := range uint16(maxSteered - 1 - len(loopback)) { // the longest filter must fit
+	for port := range uint16(netns.MaxSteered - 1 - len(loopback)) { // the longest filter must fit
 		loopback = append(loopback, netip.AddrPortFrom(netip.MustParseAddr("127.0.0.9"), 1000+port))
 	}
 	for range 2 { // also beside the one that it replaces
@@ -143,22 +142,6 @@ func TestGatewayHoldsHandshakes(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", address, got, want)
 		}
 	}
-}
-
-func FuzzParseHandshake(f *testing.F) {
-	f.Add([]byte("\x80\x00\x00\x16SEQ.ACK.\x50\x02\xff\xff\x00\x00\x00\x00data!"))
-	f.Add([]byte("\x80\x00\x00\x16SEQ.ACK.\xf0\x02\xff\xff\x00\x00\x00\x00"))
-	f.Add([]byte("short"))
-	f.Fuzz(func(t *testing.T, segment []byte) {
-		h, err := parseHandshake(&ipv4.Header{Src: net.IPv4(127, 0, 0, 1), Dst: net.IPv4(198, 18, 0, 2)}, segment)
-		if err != nil {
-			return
-		}
-		if len(h.header) < minTCPHeaderBytes || len(h.header)%4 != 0 {
-			t.Fatalf("kept a header of %d bytes", len(h.header))
-		}
-		setChecksum(h.Source.Addr(), h.Destination.Addr(), h.header)
-	})
 }
 
 func TestNetworkWithAGatewayIsNotReused(t *testing.T) {

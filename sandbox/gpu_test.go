@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/linux"
 )
 
 func withGPU(spec Spec) Spec {
@@ -34,7 +35,7 @@ func TestGPUSandboxCanLockItsMemory(t *testing.T) {
 	spec.Limits.MemoryBytes = 256 << 20
 	want := uint64(spec.Limits.MemoryBytes)
 	if !r.CanOpenProc() {
-		want = min(want, hardLimit(unix.RLIMIT_MEMLOCK))
+		want = min(want, linux.HardLimit(unix.RLIMIT_MEMLOCK))
 	}
 	wantOutput(t, runSpec(t, r, withGPU(spec)), fmt.Sprintln(want>>10))
 	wantOutput(t, runSpec(t, r, withZeros(spec)), "64\n")

@@ -5,12 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/lateoutput"
+	"holdfast/sandbox/internal/linux"
 )
 
 // terminateCommand sends SIGTERM to the command's process group. The caller holds mu.
@@ -19,16 +18,16 @@ func (s *Sandbox) terminateCommand() {
 		s.terminateLeader()
 		return
 	}
-	s.pgid = pidOf(s.command)
+	s.pgid = linux.PIDOf(s.command)
 	if s.pgid == 0 {
 		return // it has just exited, and endRemaining signals the rest
 	}
 	if pgid, err := unix.Getpgid(s.pgid); err == nil && pgid != s.pgid {
 		// It has no group yet because it has not run yet.
-		_ = signalFD(s.command, unix.SIGTERM, 0)
+		_ = linux.SignalFD(s.command, unix.SIGTERM, 0)
 		return
 	}
-	err := signalFD(s.command, unix.SIGTERM, unix.PIDFD_SIGNAL_PROCESS_GROUP)
+	err := linux.SignalFD(s.command, unix.SIGTERM, unix.PIDFD_SIGNAL_PROCESS_GROUP)
 	if errors.Is(err, unix.EINVAL) { // before Linux 6.9
 		err = s.terminate(func(pgid int) bool { return pgid == s.pgid })
 	}
@@ -51,10 +50,10 @@ func (s *Sandbox) awaitLateOutput() (message string) {
 		return ""
 	}
 	s.ending.ReportExit()
-	closeFiles(s.inputs[:])
+	linux.CloseFiles(s.inputs[:])
 	processes := func() []int {
 		pids, _ := s.group.PIDs() // then only their output shows that they are busy
-		return withoutExecs(pids, pidOf(s.pidfd))
+		return withoutExecs(pids, linux.PIDOf(s.pidfd))
 	}
 	remains := lateoutput.Remains{Pipes: s.outputs[:], Processes: processes, ToKill: true, OnlyFilters: s.ending.OnlyFilters, Outputs: s.ending.Outputs}
 	return s.late.Wait(context.Background(), remains)
@@ -63,15 +62,15 @@ func (s *Sandbox) awaitLateOutput() (message string) {
 // withoutExecs leaves out the init, and the commands of Exec with all that they have started.
 // Their supervisors are in the init's session, which the task's own command has left.
 func withoutExecs(pids []int, init int) []int {
-	session := lastNumber(readText(fmt.Sprintf("/proc/%d/status", init)), "NSsid")
+	session := linux.StatusNumber(linux.ReadText(fmt.Sprintf("/proc/%d/status", init)), "NSsid")
 	children := map[int][]int{}
 	for _, pid := range pids {
-		status := readText(fmt.Sprintf("/proc/%d/status", pid))
-		if parent := lastNumber(status, "PPid"); lastNumber(status, "NSsid") != session {
+		status := linux.ReadText(fmt.Sprintf("/proc/%d/status", pid))
+		if parent := linux.StatusNumber(status, "PPid"); linux.StatusNumber(status, "NSsid") != session {
 			children[parent] = append(children[parent], pid)
 		}
 	}
-	return descendantsOf(init, children, len(pids))
+	return linux.DescendantsOf(init, children, len(pids))
 }
 
 // endRemaining ends the processes that outlived the command. After Stop they have
@@ -84,11 +83,11 @@ func (s *Sandbox) endRemaining() {
 	if stopping {
 		// Many programs take a second SIGTERM as an order to skip their cleanup.
 		err = s.terminate(func(pgid int) bool { return pgid != signalled })
-		if waited := waitGone(s.pidfd); !errors.Is(waited, os.ErrDeadlineExceeded) { // see boundEnd
+		if waited := linux.WaitGone(s.pidfd); !errors.Is(waited, os.ErrDeadlineExceeded) { // see boundEnd
 			err = errors.Join(err, waited)
 		}
 	}
-	if err = errors.Join(err, signalFD(s.pidfd, unix.SIGKILL, 0)); err != nil {
+	if err = errors.Join(err, linux.SignalFD(s.pidfd, unix.SIGKILL, 0)); err != nil {
 		s.rt.log.Error("end a task's remaining processes", "sandbox", s.id, "error", err)
 	}
 }
@@ -106,7 +105,7 @@ func (p *Process) lead() {
 func (s *Sandbox) terminateLeader() {
 	pids, _ := s.group.PIDs() // whoever is missed is killed after the grace
 	for _, pid := range pids {
-		if lastNumber(readText(fmt.Sprintf("/proc/%d/status", pid)), "NSpid") == s.leader {
+		if linux.StatusNumber(linux.ReadText(fmt.Sprintf("/proc/%d/status", pid)), "NSpid") == s.leader {
 			s.pgid = pid
 			_ = unix.Kill(-pid, unix.SIGTERM) // it may have exited since
 		}
@@ -122,7 +121,7 @@ func (p *Process) endRemaining(res Result) {
 	if s.leader == p.pid {
 		s.leader = 0
 		if stopping && s.command != nil {
-			_ = signalFD(s.command, unix.SIGTERM, 0) // the grace may be over
+			_ = linux.SignalFD(s.command, unix.SIGTERM, 0) // the grace may be over
 		}
 	}
 	s.mu.Unlock()
@@ -144,12 +143,4 @@ func (s *Sandbox) terminate(match func(pgid int) bool) error {
 		}
 	}
 	return err
-}
-
-// pidOf returns the ID of the process behind a pidfd, or 0 if it is gone.
-func pidOf(pidfd *os.File) int {
-	_, after, _ := strings.Cut(readText(fmt.Sprintf("/proc/self/fdinfo/%d", pidfd.Fd())), "\nPid:")
-	line, _, _ := strings.Cut(after, "\n")
-	pid, _ := strconv.Atoi(strings.TrimSpace(line))
-	return max(pid, 0)
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // startUntilReady runs a script until it prints its first line. The function that
@@ -56,7 +58,7 @@ func TestGraceEnds(t *testing.T) {
 		t.Errorf("after the grace period: %q", got)
 	}
 	s, rest = startUntilReady(t, r, stubborn)
-	command := pidOf(s.command)
+	command := linux.PIDOf(s.command)
 	s.Stop(EndTimeout, time.Hour)
 	eventually(t, "the command has exited", func() bool { return unix.Kill(command, 0) != nil })
 	s.Kill(EndLost)

@@ -5,6 +5,9 @@ import (
 	"fmt"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // openGrant opens the source of a grant as a detached mount of its own: no
@@ -53,16 +56,16 @@ func openGrant(m Mount, field string, owner func(uid, gid uint32) (int, error)) 
 	// Private, or what the host mounts below the source later would come with it,
 	// without any of these.
 	attr := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV, Propagation: unix.MS_PRIVATE}
-	if m.off&ctlPrivate != 0 {
+	if m.off&protocol.CtlPrivate != 0 {
 		attr.Propagation = 0
 	}
-	if m.off&ctlNoSuid != 0 {
+	if m.off&protocol.CtlNoSuid != 0 {
 		attr.Attr_set &^= unix.MOUNT_ATTR_NOSUID
 	}
-	if m.off&ctlNoDev != 0 {
+	if m.off&protocol.CtlNoDev != 0 {
 		attr.Attr_set &^= unix.MOUNT_ATTR_NODEV
 	}
-	if !m.Writable && m.off&ctlGrants == 0 {
+	if !m.Writable && m.off&protocol.CtlGrants == 0 {
 		attr.Attr_set |= unix.MOUNT_ATTR_RDONLY
 	}
 	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH, &attr); err != nil {
@@ -70,7 +73,7 @@ func openGrant(m Mount, field string, owner func(uid, gid uint32) (int, error)) 
 	}
 	if st.Uid != 0 && st.Gid != 0 && m.HostUser == (User{}) {
 		err := mapOwner(tree, st, owner)
-		if err != nil && !errors.Is(err, errCannotMap) {
+		if err != nil && !errors.Is(err, linux.ErrCannotMap) {
 			return -1, false, fmt.Errorf("map the owner of grant %s: %w", m.Source, err)
 		}
 		if err != nil && m.Writable {
@@ -84,7 +87,7 @@ func openGrant(m Mount, field string, owner func(uid, gid uint32) (int, error)) 
 func openSource(m Mount) (int, error) {
 	// Without O_DIRECTORY, O_PATH would open the automount's trigger itself.
 	how := &unix.OpenHow{Flags: unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_MAGICLINKS}
-	if m.off&ctlLinks != 0 {
+	if m.off&protocol.CtlLinks != 0 {
 		how.Resolve = 0
 	}
 	fd, err := unix.Openat2(unix.AT_FDCWD, m.Source, how)
@@ -116,10 +119,8 @@ func grantSelf() (int, error) {
 	return unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 }
 
-var errCannotMap = errors.New("its file system cannot map owners")
-
 // mapOwner makes the owner of the source the task's user, on this mount alone.
-// errCannotMap is what the file system has to say; all else is the host's fault.
+// linux.ErrCannotMap is what the file system has to say; all else is the host's fault.
 func mapOwner(tree int, st unix.Stat_t, owner func(uid, gid uint32) (int, error)) error {
 	ns, err := owner(st.Uid, st.Gid)
 	if err != nil {
@@ -128,7 +129,7 @@ func mapOwner(tree int, st unix.Stat_t, owner func(uid, gid uint32) (int, error)
 	defer unix.Close(ns)
 	err = unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(ns)})
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EPERM) {
-		return fmt.Errorf("%w (%w)", errCannotMap, err)
+		return fmt.Errorf("%w (%w)", linux.ErrCannotMap, err)
 	}
 	return err
 }
@@ -157,7 +158,7 @@ func grantable(src int, st unix.Stat_t, m Mount, field string) error {
 		return invalid(field, "%s holds automounts, which a sandbox cannot trigger: mount a directory inside it instead", m.Source)
 	}
 	// devtmpfs says that it is a tmpfs.
-	if within(m.Source, "/dev") {
+	if linux.Within(m.Source, "/dev") {
 		return invalid(field, "%s: devices cannot be granted as paths", m.Source)
 	}
 	if m.Writable && (st.Uid == 0 || st.Gid == 0) && m.HostUser == (User{}) {

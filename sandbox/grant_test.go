@@ -11,6 +11,9 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // hostDir makes a folder with a file, both of the given owner and mode.
@@ -52,11 +55,11 @@ func TestReadOnlyGrantHasTwoWalls(t *testing.T) {
 	dir := hostDir(t, 0, 0o777, 0o666)
 	try := withMount(shell("echo x > /data/file"), dir, "/data", false)
 	for _, c := range []struct {
-		off  control
+		off  protocol.Control
 		want string
-	}{{ctlLandlock, "Read-only"}, {ctlGrants, "Permission denied"}, {ctlGrants | ctlLandlock, ""}} {
+	}{{protocol.CtlLandlock, "Read-only"}, {protocol.CtlGrants, "Permission denied"}, {protocol.CtlGrants | protocol.CtlLandlock, ""}} {
 		r := testRuntime(t, c.off)
-		if landlockABI() == 0 && c.off == ctlGrants {
+		if linux.LandlockABI() == 0 && c.off == protocol.CtlGrants {
 			continue // this kernel has but one
 		}
 		o := runSpec(t, r, try)
@@ -128,10 +131,10 @@ func testLargestSpec(t *testing.T, r *Runtime) {
 		part := fmt.Sprintf("/g%030d", i)
 		spec = withMount(spec, file, strings.Repeat(part, maxDepth), false)
 	}
-	for len(spec.Command) < maxCommand {
+	for len(spec.Command) < protocol.MaxCommand {
 		spec.Command = append(spec.Command, strings.Repeat("x", 80))
 	}
-	for len(spec.Env) < maxEnv-1 {
+	for len(spec.Env) < protocol.MaxEnv-1 {
 		spec.Env = append(spec.Env, "A=bcdef")
 	}
 	o := runSpec(t, r, spec)
@@ -226,7 +229,7 @@ func wayOut(t *testing.T, dir string) <-chan []int {
 		defer c.Close()
 		oob := make([]byte, 64)
 		if _, n, _, _, err := c.ReadMsgUnix(make([]byte, 8), oob); err == nil {
-			got <- rights(oob[:n])
+			got <- linux.ParseRights(oob[:n])
 		}
 	}()
 	return got
@@ -242,7 +245,7 @@ func TestPassedStdoutDoesNotHang(t *testing.T) {
 	if len(fds) != 1 {
 		t.Fatalf("nothing was passed: %s", o)
 	}
-	closeAll(fds)
+	linux.CloseAll(fds)
 	wantExit(t, o, 0)
 }
 
@@ -256,7 +259,7 @@ func TestPassedMemoryStays(t *testing.T) {
 	spec.Env = []string{"HOLDFAST_PROBE=pass", "GORACE=atexit_sleep_ms=0"}
 	s, _, errs := start(t, r, spec)
 	fds := <-got
-	defer closeAll(fds)
+	defer linux.CloseAll(fds)
 	wantExit(t, outcome{s.Wait(), "", errs.String()}, 0)
 	<-s.gone
 	var st unix.Stat_t

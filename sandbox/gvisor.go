@@ -14,6 +14,8 @@ import (
 	"syscall"
 
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/loopfs"
 )
 
 // AbilityGVisor is the ability of a machine that has started a sandbox on gVisor.
@@ -59,7 +61,7 @@ type GVisor struct {
 	mu     sync.Mutex
 	trial  error // of the last Try
 	ranges slots
-	pids   spread
+	pids   layout.Spread
 	living map[*Guest]bool
 	closed bool
 }
@@ -70,7 +72,7 @@ func NewGVisor(rt *Runtime, dir string) *GVisor {
 	if dir == "" {
 		dir = installedGVisor()
 	}
-	g := &GVisor{machine: rt.machine, dir: dir, trial: errors.New("not tried"), ranges: newSlots(guestRanges), pids: newSpread(), living: map[*Guest]bool{}}
+	g := &GVisor{machine: rt.machine, dir: dir, trial: errors.New("not tried"), ranges: newSlots(guestRanges), pids: layout.NewSpread(), living: map[*Guest]bool{}}
 	g.ranges.next = rt.uidBase / defaultUIDCount % guestRanges // the nodes of one machine start apart
 	if dir == "" {
 		g.trial = errNoGVisor
@@ -124,7 +126,7 @@ func (g *GVisor) try(ctx context.Context, dir string) error {
 	if err := g.provideProgram(dir + "/gvisor-agent"); err != nil {
 		return err
 	}
-	volume, err := NewDiskVolume(ctx, "", dir, trialBytes)
+	volume, err := NewDiskVolume(ctx, "", dir, loopfs.TrialBytes)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/linux"
 )
 
 // agentTimeout bounds a request, also one that waits while the guest's memory is saved.
@@ -82,7 +83,7 @@ func (g *Guest) awaitAgent(ctx context.Context) error {
 			return nil
 		}
 		starting := errors.Is(err, unix.ECONNREFUSED)
-		if !starting || !pause(ctx, 2*time.Millisecond) {
+		if !starting || !linux.Sleep(ctx, 2*time.Millisecond) {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 	}

@@ -16,6 +16,9 @@ import (
 
 	"holdfast/sandbox/cgroup"
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/netns"
+	"holdfast/sandbox/internal/starter"
 )
 
 const (
@@ -93,7 +96,7 @@ func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
 	if err := g.startKernel(ctx, out, memory); err != nil {
 		return err
 	}
-	if err := inNetwork(g.jail.network, addressLink); err != nil {
+	if err := netns.Do(g.jail.network, netns.AddressLink); err != nil {
 		return fmt.Errorf("connect to the sandbox's network: %w", err)
 	}
 	if g.early {
@@ -174,10 +177,10 @@ func (g *Guest) startKernel(ctx context.Context, out Streams, memory string) err
 		return err
 	}
 	cmd.Path = jailProgram
-	cmd.Args = append([]string{starterName, strconv.Itoa(len(cgroups))}, cmd.Args...)
+	cmd.Args = append([]string{starter.Name, strconv.Itoa(len(cgroups))}, cmd.Args...)
 	cmd.ExtraFiles = append(cmd.ExtraFiles, cgroups...)
 	theirs, err := g.openStreams(out)
-	defer closeFiles(theirs)
+	defer linux.CloseFiles(theirs)
 	if err != nil {
 		return err
 	}
@@ -215,7 +218,7 @@ func (g *Guest) openStreams(out Streams) (theirs []*os.File, err error) {
 func (g *Guest) openStdin() (*os.File, error) {
 	if g.spec.StdinFile != nil {
 		_ = g.spec.StdinFile.Fd() // puts a pipe from os.Pipe into blocking mode, as for a native sandbox
-		return duplicateFile(g.spec.StdinFile)
+		return linux.DuplicateFile(g.spec.StdinFile)
 	}
 	stdin, err := newStdin()
 	if err != nil {
@@ -238,10 +241,10 @@ func (g *Guest) findKernel() error {
 	if err != nil {
 		return err
 	}
-	depth := len(namespacePIDs(os.Getpid())) + 1
+	depth := len(linux.NamespacePIDs(os.Getpid())) + 1
 	pids, err := g.group.PIDs()
 	for _, pid := range pids {
-		if ids := namespacePIDs(pid); len(ids) >= depth && bytes.Equal(ids[depth-1], bytes.TrimSpace(text)) {
+		if ids := linux.NamespacePIDs(pid); len(ids) >= depth && bytes.Equal(ids[depth-1], bytes.TrimSpace(text)) {
 			fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK)
 			if err == nil {
 				g.kernel = os.NewFile(uintptr(fd), "gvisor")
@@ -251,14 +254,6 @@ func (g *Guest) findKernel() error {
 		}
 	}
 	return cmp.Or(err, errors.New("gVisor ended as soon as it had started"))
-}
-
-// namespacePIDs returns the IDs of a process, from the outermost pid namespace inwards.
-func namespacePIDs(pid int) [][]byte {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // one that is gone has none
-	_, after, _ := bytes.Cut(status, []byte("\nNSpid:"))
-	line, _, _ := bytes.Cut(after, []byte("\n"))
-	return bytes.Fields(line)
 }
 
 func (g *Guest) runRequest(out Streams) agent.Run {

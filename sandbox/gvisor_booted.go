@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // Booted is a guest that waits for its attempt. It has its files and limits, and only its agent
@@ -119,7 +121,7 @@ func bootsAlike(booted, spec Spec) bool {
 
 func (g *Guest) kernelHasExited() bool {
 	exited := true
-	_ = withFD(g.kernel, func(fd int) error { // after an error of poll, a request tells
+	_ = linux.WithFD(g.kernel, func(fd int) error { // after an error of poll, a request tells
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
 		exited = n > 0
 		return err

@@ -11,16 +11,18 @@ import (
 	"slices"
 	"strings"
 
-	specs "github.com/opencontainers/runtime-spec/specs-go"
+	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/starter"
 )
 
 // containerID needs to be unique only within a jail.
 const containerID = "sandbox"
 
 var runscFlags = []string{
-	"--root=/state", "--log=" + jailLog,
+	"--root=/state", "--log=" + starter.LogPath,
 	"--platform=systrap", "--ignore-cgroups", "--host-settings=ignore", "--signal-unkillable-policy=linux",
 	// Writes go straight to the volume, so they survive a crash and saves see them.
 	"--overlay2=none", "--allow-suid", "--inode-numbers=virtual",
@@ -65,7 +67,7 @@ func (g *Guest) bundle(root string, binds []bind) specs.Spec {
 		mounts = append(mounts, specs.Mount{Destination: b.Target, Type: "bind", Source: b.source, Options: options})
 	}
 	return specs.Spec{
-		Version: specs.Version, Hostname: strings.TrimSpace(etcFiles["hostname"]), Root: &specs.Root{Path: root}, Mounts: mounts,
+		Version: specs.Version, Hostname: strings.TrimSpace(layout.EtcFiles["hostname"]), Root: &specs.Root{Path: root}, Mounts: mounts,
 		Process: &specs.Process{
 			Args: []string{g.agentPath()}, Cwd: "/",
 			Capabilities: &specs.LinuxCapabilities{Bounding: guestCapabilities, Effective: guestCapabilities, Permitted: guestCapabilities},
@@ -108,8 +110,8 @@ func (g *Guest) runsc(ctx context.Context, cmd *exec.Cmd) error {
 	}
 	var log []byte
 	_ = g.jail.inside(func() error { // the exit status is left
-		log, _ = os.ReadFile(jailLog)
-		return os.Remove(jailLog)
+		log, _ = os.ReadFile(starter.LogPath)
+		return os.Remove(starter.LogPath)
 	})
 	return fmt.Errorf("gVisor: %s", lastLine(string(log), err))
 }

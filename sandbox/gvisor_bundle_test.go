@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"holdfast/sandbox/internal/golden"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A memory image can be restored only with the mounts that it was made with.
@@ -13,8 +14,8 @@ func TestGoldenGVisorConfig(t *testing.T) {
 	usual := hasSharedIDs
 	defer func() { hasSharedIDs = usual }()
 	binds := []bind{
-		{"/bind1", mountTarget{Target: SecretsFolder, Dir: true}},
-		{"/bind2", mountTarget{Target: "/data", Dir: true, Writable: true, NoSuid: true}},
+		{"/bind1", protocol.MountTarget{Target: SecretsFolder, Dir: true}},
+		{"/bind2", protocol.MountTarget{Target: "/data", Dir: true, Writable: true, NoSuid: true}},
 	}
 	for name, c := range map[string]struct {
 		spec      Spec

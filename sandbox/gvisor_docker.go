@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 	"holdfast/sandbox/nested"
 )
 
@@ -41,7 +43,7 @@ func (s Spec) validDocker() error {
 		targets = append(targets, s.Scratch.Target)
 	}
 	for _, target := range targets {
-		if within(target, DockerDir) || within(DockerDir, target) {
+		if linux.Within(target, DockerDir) || linux.Within(DockerDir, target) {
 			return invalid("Docker", "keeps its files in %s, on the sandbox's own disk: mount nothing at %s", DockerDir, target)
 		}
 	}
@@ -73,11 +75,11 @@ func (b *jailBuilder) addDocker(layers []string) error {
 			return fmt.Errorf("prepare %s: %w", DockerDir, err)
 		}
 	}
-	mount, err := cloneMount(dir, 0, -1)
+	mount, err := linux.CloneMount(dir, 0, -1)
 	if err != nil {
 		return err
 	}
-	return b.share(mount, mountTarget{Target: DockerDir, Dir: true, Writable: true})
+	return b.share(mount, protocol.MountTarget{Target: DockerDir, Dir: true, Writable: true})
 }
 
 // markKilledWhole tells the next agent with these files that this one could not keep the memory limit.
@@ -129,7 +131,7 @@ func copyDocker(ctx context.Context, next, tree, upper string) error {
 		return err
 	}
 	defer root.Close()
-	if err := makeMountPoint(root, mountTarget{Target: DockerDir, Dir: true}); err != nil {
+	if err := makeMountPoint(root, protocol.MountTarget{Target: DockerDir, Dir: true}); err != nil {
 		return err
 	}
 	// The change also gives the upper layer the directory and its parents.
@@ -137,7 +139,7 @@ func copyDocker(ctx context.Context, next, tree, upper string) error {
 		return err
 	}
 	var dirs []*os.File
-	defer func() { closeFiles(dirs) }()
+	defer func() { linux.CloseFiles(dirs) }()
 	for _, name := range []string{next, tree + DockerDir, upper} {
 		dir, err := openWithoutLinks(name)
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/linux"
 )
 
 // reportGrowth wakes the agent's memory guard whenever the guest takes more memory, until the guest
@@ -25,7 +26,7 @@ func (g *Guest) reportGrowth() {
 				return
 			}
 		}
-		pause(g.alive, agent.LookPause(g.spec.Limits.MemoryBytes-used))
+		linux.Sleep(g.alive, agent.LookPause(g.spec.Limits.MemoryBytes-used))
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"holdfast/sandbox/cgroup"
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/linux"
 )
 
 // Guest is a sandbox on gVisor. It is an Instance, an Agent and a Checkpointer, and is
@@ -156,7 +157,7 @@ func (g *Guest) followStatus() *agent.Exit {
 		case g.statusChanged <- struct{}{}:
 		default:
 		}
-		pause(g.alive, statusPause)
+		linux.Sleep(g.alive, statusPause)
 	}
 }
 
@@ -228,7 +229,7 @@ func (g *Guest) dispose() {
 	group := g.group
 	g.group = nil
 	g.mu.Unlock()
-	closeFiles([]*os.File{g.kernel, g.scratch, g.secrets, g.jail.mounts, g.jail.pids, g.jail.network})
+	linux.CloseFiles([]*os.File{g.kernel, g.scratch, g.secrets, g.jail.mounts, g.jail.pids, g.jail.network})
 	for _, s := range g.streams {
 		s.r.Close()
 	}

@@ -4,21 +4,16 @@ import (
 	"os"
 	"sync"
 
-	specs "github.com/opencontainers/runtime-spec/specs-go"
-)
+	"github.com/opencontainers/runtime-spec/specs-go"
 
-// Archives name owners far above guestIDs, and the host has too few IDs to give each guest
-// its own. So all guests share the host's upper half for those. No process of the host runs
-// under them: they only own files, on mounts that are private to one jail.
-const (
-	sharedIDOffset = 1 << 31
-	maxSharedID    = 1<<31 - 2 // the next would be the host's invalid ID
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
 )
 
 // MaxGuestID returns the highest user or group ID of a sandbox on gVisor on this machine.
 func MaxGuestID() uint32 {
 	if hasSharedIDs() {
-		return maxSharedID
+		return layout.MaxSharedID
 	}
 	return guestIDs - 1
 }
@@ -28,7 +23,7 @@ var hasSharedIDs = sync.OnceValue(func() bool {
 	for _, file := range []string{"/proc/self/uid_map", "/proc/self/gid_map"} {
 		text, _ := os.ReadFile(file) // without it, no ID is known to exist
 		host := hostFacts{ids: parseIDMap(string(text))}
-		if host.cannotMap(sharedIDOffset, maxSharedID+1) != nil {
+		if host.cannotMap(layout.SharedIDOffset, layout.MaxSharedID+1) != nil {
 			return false
 		}
 	}
@@ -39,7 +34,7 @@ var hasSharedIDs = sync.OnceValue(func() bool {
 func (g *Guest) idRanges() []specs.LinuxIDMapping {
 	ranges := []specs.LinuxIDMapping{{HostID: g.hostID(0), Size: guestIDs}}
 	if hasSharedIDs() {
-		ranges = append(ranges, specs.LinuxIDMapping{ContainerID: guestIDs, HostID: g.hostID(guestIDs), Size: maxSharedID + 1 - guestIDs})
+		ranges = append(ranges, specs.LinuxIDMapping{ContainerID: guestIDs, HostID: g.hostID(guestIDs), Size: layout.MaxSharedID + 1 - guestIDs})
 	}
 	return ranges
 }
@@ -49,20 +44,20 @@ func (g *Guest) onHost(u User) User { return User{g.hostID(u.UID), g.hostID(u.GI
 
 func (g *Guest) hostID(id uint32) uint32 {
 	if id >= guestIDs {
-		return sharedIDOffset + id
+		return layout.SharedIDOffset + id
 	}
 	return uint32(g.firstID) + id
 }
 
 // tradedIDs returns idRanges as a uid_map or gid_map, in which 0 and id are exchanged.
 func (g *Guest) tradedIDs(id uint32) string {
-	text := idRange(0, g.hostID(id), 1)
+	text := linux.IdRange(0, g.hostID(id), 1)
 	if id > 0 {
-		text += idRange(id, g.hostID(0), 1)
+		text += linux.IdRange(id, g.hostID(0), 1)
 	}
 	keep := func(first, end uint32) {
 		if first < end {
-			text += idRange(first, g.hostID(first), int(end-first))
+			text += linux.IdRange(first, g.hostID(first), int(end-first))
 		}
 	}
 	for _, r := range g.idRanges() {

@@ -9,12 +9,17 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/holder"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/netns"
+	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/starter"
 )
 
 // A jail is the namespaces in which the runsc commands of one guest run. Its root is a
@@ -28,30 +33,13 @@ const (
 	jailProgram = "/holdfast"
 	jailAgent   = "/agent"
 	jailConfig  = "/config.json"
-	jailMemInfo = "/meminfo"
 	jailPIDFile = "/pid"
-	jailLog     = "/log"
 )
-
-// oomScore is the oom_score_adj of every sandbox, so that the kernel kills those before the node.
-const oomScore = "900"
-
-// starterName is argv[0] of this program when it prepares a jail and becomes runsc.
-const starterName = "holdfast-gvisor-starter"
-
-// runIfStarter does not return in a starter.
-func runIfStarter() {
-	if len(os.Args) > 2 && os.Args[0] == starterName && inJail() {
-		err := runStarter(os.Args[1], os.Args[2:])
-		_ = os.WriteFile(jailLog, []byte(err.Error()), 0o600) // the exit status is left
-		os.Exit(1)
-	}
-}
 
 // bind is a path of the jail that the guest sees.
 type bind struct {
 	source string
-	mountTarget
+	protocol.MountTarget
 }
 
 // jailBuilder runs on a thread that ends with it.
@@ -63,7 +51,7 @@ type jailBuilder struct {
 }
 
 func (g *Guest) buildJail() error {
-	mapping, err := newUserNamespace(g.tradedIDs(0), g.tradedIDs(0))
+	mapping, err := holder.NewUserNamespace(g.tradedIDs(0), g.tradedIDs(0))
 	if err != nil {
 		return err
 	}
@@ -85,7 +73,7 @@ func (g *Guest) buildJail() error {
 		}
 	}
 	b := &jailBuilder{stage: stage{volumes: map[*Volume]string{}}, guest: g, mapping: mapping}
-	return awaitThread(b.build)
+	return linux.AwaitThread(b.build)
 }
 
 func (b *jailBuilder) build() (err error) {
@@ -114,10 +102,10 @@ func (b *jailBuilder) build() (err error) {
 		return err
 	}
 	memInfo := fmt.Appendf(nil, "MemTotal: %d kB\n", g.spec.Limits.MemoryBytes>>10)
-	if err := cmp.Or(os.WriteFile("."+jailConfig, config, 0o644), os.WriteFile("."+jailMemInfo, memInfo, 0o644)); err != nil {
+	if err := cmp.Or(os.WriteFile("."+jailConfig, config, 0o644), os.WriteFile("."+starter.MemInfoPath, memInfo, 0o644)); err != nil {
 		return err
 	}
-	if err := newLink(g.startsRouted()); err != nil {
+	if err := netns.NewLink(g.startsRouted()); err != nil {
 		return fmt.Errorf("create the sandbox's network: %w", err)
 	}
 	if g.jail.network, err = os.Open("/proc/thread-self/ns/net"); err != nil {
@@ -177,7 +165,7 @@ func (b *jailBuilder) addSystem() error {
 			return err
 		}
 	}
-	b.binds = append(b.binds, bind{jailAgent, mountTarget{Target: b.guest.agentPath()}})
+	b.binds = append(b.binds, bind{jailAgent, protocol.MountTarget{Target: b.guest.agentPath()}})
 	return b.showCPULimit()
 }
 
@@ -185,7 +173,7 @@ func (b *jailBuilder) addSystem() error {
 // The real cgroup would not do, because it has a higher quota while gVisor starts.
 func (b *jailBuilder) showCPULimit() error {
 	const dir = "sys/fs/cgroup"
-	if err := unix.Mount("tmpfs", dir, "tmpfs", plain, "mode=755"); err != nil {
+	if err := unix.Mount("tmpfs", dir, "tmpfs", linux.NoSuidNoDev, "mode=755"); err != nil {
 		return &fs.PathError{Op: "mount", Path: dir, Err: err}
 	}
 	root, err := os.OpenRoot(dir)
@@ -193,11 +181,11 @@ func (b *jailBuilder) showCPULimit() error {
 		return err
 	}
 	defer root.Close()
-	return writeFiles(root, ".", b.guest.spec.Limits.shown().Cgroup())
+	return linux.WriteFiles(root, ".", b.guest.spec.Limits.shown().Cgroup())
 }
 
 // share shows a detached mount to the guest, and closes it.
-func (b *jailBuilder) share(mount *os.File, target mountTarget) error {
+func (b *jailBuilder) share(mount *os.File, target protocol.MountTarget) error {
 	source := "/bind" + strconv.Itoa(len(b.binds))
 	b.binds = append(b.binds, bind{source, target})
 	return place(mount, source)
@@ -213,7 +201,7 @@ func (b *jailBuilder) shareBuildDir() error {
 	if err != nil {
 		return err
 	}
-	return b.share(dir, mountTarget{Target: BuildDir, Dir: true, Writable: true})
+	return b.share(dir, protocol.MountTarget{Target: BuildDir, Dir: true, Writable: true})
 }
 
 // addGrants adds the secrets, the scratch directory and the host's paths.
@@ -225,7 +213,7 @@ func (b *jailBuilder) addGrants() error {
 		return err
 	}
 	if g.early {
-		g.secrets, err = duplicateFile(secrets)
+		g.secrets, err = linux.DuplicateFile(secrets)
 	} else {
 		err = fillSecrets(secrets, g.spec.Secrets, user)
 	}
@@ -233,18 +221,18 @@ func (b *jailBuilder) addGrants() error {
 		secrets.Close()
 		return err
 	}
-	if err := b.share(secrets, mountTarget{Target: g.spec.SecretsDir(), Dir: true}); err != nil {
+	if err := b.share(secrets, protocol.MountTarget{Target: g.spec.SecretsDir(), Dir: true}); err != nil {
 		return err
 	}
 	if s := g.spec.Scratch; s != nil {
 		if g.scratch, err = openScratch(s, user); err != nil {
 			return err
 		}
-		mount, err := duplicateFile(g.scratch)
+		mount, err := linux.DuplicateFile(g.scratch)
 		if err != nil {
 			return err
 		}
-		if err := b.share(mount, mountTarget{Target: s.Target, Dir: true, Writable: true}); err != nil {
+		if err := b.share(mount, protocol.MountTarget{Target: s.Target, Dir: true, Writable: true}); err != nil {
 			return err
 		}
 	}
@@ -257,7 +245,7 @@ func (b *jailBuilder) addGrants() error {
 		if err != nil {
 			return err
 		}
-		if err := b.share(os.NewFile(uintptr(fd), m.Source), mountTarget{Target: m.Target, Dir: isDir}); err != nil {
+		if err := b.share(os.NewFile(uintptr(fd), m.Source), protocol.MountTarget{Target: m.Target, Dir: isDir}); err != nil {
 			return err
 		}
 		placed[i] = "." + b.binds[len(b.binds)-1].source
@@ -300,11 +288,11 @@ func (b *jailBuilder) addVolume() error {
 			return err
 		}
 	}
-	return b.shareDir(files, mountTarget{Target: v.target, Dir: true, Writable: true})
+	return b.shareDir(files, protocol.MountTarget{Target: v.target, Dir: true, Writable: true})
 }
 
-func (b *jailBuilder) shareDir(dir string, m mountTarget) error {
-	mount, err := cloneMount(dir, 0, -1)
+func (b *jailBuilder) shareDir(dir string, m protocol.MountTarget) error {
+	mount, err := linux.CloneMount(dir, 0, -1)
 	if err != nil {
 		return err
 	}
@@ -344,10 +332,10 @@ func (b *jailBuilder) addRoot() (string, error) {
 	if err := b.addTmp(tree, root); err != nil {
 		return "", err
 	}
-	points := []mountTarget{{Target: "/proc", Dir: true}, {Target: "/dev", Dir: true}, {Target: "/sys", Dir: true}}
+	points := []protocol.MountTarget{{Target: "/proc", Dir: true}, {Target: "/dev", Dir: true}, {Target: "/sys", Dir: true}}
 	for _, m := range b.binds {
-		if !within(m.Target, BuildDir) {
-			points = append(points, m.mountTarget)
+		if !linux.Within(m.Target, BuildDir) {
+			points = append(points, m.MountTarget)
 		}
 	}
 	if err := b.makeAttachmentPoints(root); err != nil {
@@ -370,7 +358,7 @@ func (b *jailBuilder) addRoot() (string, error) {
 
 // addTmp gives the root a /tmp that every user can write to.
 func (b *jailBuilder) addTmp(tree string, root *os.Root) error {
-	tmp := mountTarget{Target: "/tmp", Dir: true, Writable: true}
+	tmp := protocol.MountTarget{Target: "/tmp", Dir: true, Writable: true}
 	if b.guest.mountsTmp {
 		b.binds = append([]bind{{"/" + tree + "/tmp", tmp}}, b.binds...)
 	} else if b.guest.restored || b.guest.spec.Build {
@@ -399,54 +387,16 @@ func (j *jail) run(ctx context.Context, cmd *exec.Cmd) error {
 
 // inside calls f on a thread that is in the jail.
 func (j *jail) inside(f func() error) error {
-	return awaitThread(func() error {
+	return linux.AwaitThread(func() error {
 		if err := unix.Unshare(unix.CLONE_FS); err != nil {
 			return os.NewSyscallError("unshare", err)
 		}
 		for _, ns := range []*os.File{j.mounts, j.pids, j.network} {
-			err := withFD(ns, func(fd int) error { return unix.Setns(fd, 0) })
+			err := linux.WithFD(ns, func(fd int) error { return unix.Setns(fd, 0) })
 			if err != nil {
 				return fmt.Errorf("enter the sandbox's namespaces: %w", err)
 			}
 		}
 		return f()
 	})
-}
-
-// inJail keeps a user's argv[0] from mounting over the host's /proc.
-func inJail() bool {
-	_, noProc := os.Stat("/proc/self")
-	_, noMemInfo := os.Stat(jailMemInfo)
-	return noProc != nil && noMemInfo == nil
-}
-
-// runStarter mounts /proc, which only a process in the pid namespace can, and enters the
-// cgroups of its descriptors from 4 on. Then it becomes runsc.
-func runStarter(cgroups string, args []string) error {
-	runtime.LockOSThread() // on cgroup v1, only this thread moves
-	count, err := strconv.Atoi(cgroups)
-	for fd := 4; err == nil && fd < 4+count; fd++ {
-		_, err = unix.Write(fd, []byte("0"))
-		unix.Close(fd)
-	}
-	if err == nil {
-		err = unix.Unshare(unix.CLONE_NEWCGROUP) // runsc then looks at the top of /sys/fs/cgroup
-	}
-	if err != nil {
-		return fmt.Errorf("enter the cgroups: %w", err)
-	}
-	// The guest's memory is what runsc finds in /proc/meminfo. Its helpers may mount a
-	// /proc of their own only while one without such a cover exists.
-	const flags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
-	err = errors.Join(
-		unix.Mount("proc", "/whole-proc", "proc", flags, ""),
-		unix.Mount("proc", "/proc", "proc", flags, ""),
-		unix.Mount(jailMemInfo, "/proc/meminfo", "", unix.MS_BIND, ""),
-	)
-	if err != nil {
-		return fmt.Errorf("mount /proc: %w", err)
-	}
-	// gVisor would inherit the node's score, which shields it from the kernel's OOM killer.
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(oomScore), 0) // a native sandbox also starts without it
-	return unix.Exec(args[0], args, nil)
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // With systemd every mount is shared, so unmounting a copy of one unmounts the host's.
@@ -15,7 +17,7 @@ func TestJailLeavesTheHostsMounts(t *testing.T) {
 	needRoot(t)
 	top := t.TempDir()
 	disk := filepath.Join(top, "disk")
-	err := awaitThread(func() error {
+	err := linux.AwaitThread(func() error {
 		// This namespace stands in for the host, which a failure must not harm.
 		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 			return err

@@ -1,107 +1,26 @@
 package sandbox
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
-
-	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/netns"
 )
 
 // A guest's network namespace on the host has both ends of one veth pair, and nothing
 // else. gVisor's own TCP stack takes one end. Behind the other are the node's sockets: its
 // connections to the agent, and the gateway.
-const (
-	guestDevice = "eth0"
-	nodeDevice  = "node"
-	linkPrefix  = 30
-	linkMTU     = 65000
-
-	// A guest's loopback ends inside it. The agent passes a connection to a granted
-	// address 127.a.b.c on as one to loopbackAlias.a.b.c, which is reserved.
-	loopbackAlias = 240
-)
-
-// The hardware addresses are fixed, because a restored guest remembers them.
-var guestHardware, nodeHardware = net.HardwareAddr{2, 0, 0, 0, 0, 6}, net.HardwareAddr{2, 0, 0, 0, 0, 5}
-
-// addNeighbour adds a permanent entry. Those that the kernel learns share one table for all
-// namespaces, which by default holds 1,024.
-func addNeighbour(device netlink.Link, addr netip.Addr, hardware net.HardwareAddr) error {
-	return netlink.NeighSet(&netlink.Neigh{LinkIndex: device.Attrs().Index, State: netlink.NUD_PERMANENT, IP: addr.AsSlice(), HardwareAddr: hardware})
-}
-
-func onLink(addr netip.Addr, prefix int) *net.IPNet {
-	return &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(prefix, 32)}
-}
-
-// newLink moves this thread into a new network namespace, with the device that runsc is to take.
-func newLink(defaultRoute bool) error {
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		return os.NewSyscallError("unshare", err)
-	}
-	// The link carries no IPv6, whose multicast would fill a neighbour table too. lo keeps it.
-	_ = os.WriteFile("/proc/sys/net/ipv6/conf/default/disable_ipv6", []byte("1"), 0) // a kernel may lack IPv6
-	attrs := netlink.NewLinkAttrs()
-	attrs.Name = guestDevice
-	attrs.MTU = linkMTU
-	attrs.NumTxQueues = 1 // the default is one for each CPU
-	attrs.NumRxQueues = 1
-	attrs.HardwareAddr = guestHardware
-	pair := netlink.NewVeth(attrs)
-	pair.PeerName = nodeDevice
-	pair.PeerHardwareAddr = nodeHardware
-	if err := netlink.LinkAdd(pair); err != nil {
-		return err
-	}
-	err := cmp.Or(
-		netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}),
-		netlink.AddrAdd(pair, &netlink.Addr{IPNet: onLink(agent.GuestAddress, linkPrefix)}),
-		netlink.LinkSetUp(pair),
-		addNeighbour(pair, agent.NodeAddress, nodeHardware), // runsc passes it on
-	)
-	if err != nil || !defaultRoute {
-		return err
-	}
-	return netlink.RouteAdd(&netlink.Route{LinkIndex: pair.Index, Gw: agent.NodeAddress.AsSlice()})
-}
+// A guest's loopback ends inside it. The agent passes a connection to a granted
+// address 127.a.b.c on as one to loopbackAlias.a.b.c, which is reserved.
+const loopbackAlias = 240
 
 // startsRouted reports whether the guest begins with a default route. A restored one may have
 // connections that need it to be reset.
 func (g *Guest) startsRouted() bool { return g.spec.Gateway != nil && !g.early || g.restored }
-
-// addressLink gives the node's end its address, to which sockets can bind while the link is down.
-func addressLink() error {
-	device, err := netlink.LinkByName(nodeDevice)
-	if err != nil {
-		return err
-	}
-	return netlink.AddrAdd(device, &netlink.Addr{IPNet: onLink(agent.NodeAddress, linkPrefix)})
-}
-
-// raiseLink sets up the node's end. It must come after runsc, which takes every device that is up.
-func raiseLink() error {
-	device, err := netlink.LinkByName(nodeDevice)
-	if err != nil {
-		return err
-	}
-	// A gateway makes every address local, and this route takes the guest's out again.
-	// The locked MTU lets the guest fragment what it forwards to a bridge. Otherwise it drops large segments.
-	toGuest := &netlink.Route{LinkIndex: device.Attrs().Index, Dst: onLink(agent.GuestAddress, 32), Table: unix.RT_TABLE_LOCAL, Scope: netlink.SCOPE_LINK}
-	toGuest.MTU = linkMTU
-	toGuest.MTULock = true
-	return cmp.Or(
-		netlink.LinkSetUp(device),
-		addNeighbour(device, agent.GuestAddress, guestHardware),
-		netlink.RouteReplace(toGuest),
-	)
-}
 
 // dialAgent connects to the agent's port from the node's end of the link.
 func (j *jail) dialAgent(ctx context.Context) (*net.TCPConn, error) {
@@ -119,7 +38,7 @@ func (j *jail) dialAgent(ctx context.Context) (*net.TCPConn, error) {
 // connect reaches the agent, and gives Spec.Proxy and Spec.Gateway their sockets. A restored
 // guest's processes already run, so those sockets listen before the link carries anything.
 func (g *Guest) connect(ctx context.Context, restored bool) error {
-	if err := inNetwork(g.jail.network, g.openProxy); err != nil {
+	if err := netns.Do(g.jail.network, g.openProxy); err != nil {
 		return fmt.Errorf("open the proxy's socket: %w", err)
 	}
 	var gateway *Gateway
@@ -156,7 +75,7 @@ func (g *Guest) openProxy() error {
 	if g.spec.Proxy == nil {
 		return nil
 	}
-	listener, err := listenTCP(agent.NodeAddress.As4(), ProxyPort)
+	listener, err := netns.ListenTCP(agent.NodeAddress.As4(), ProxyPort)
 	if err == nil {
 		g.spec.Proxy(listener)
 	}
@@ -168,7 +87,7 @@ func (g *Guest) reachAgent(ctx context.Context) error {
 		return nil
 	}
 	g.linked = true // or else the guest is abandoned
-	if err := inNetwork(g.jail.network, raiseLink); err != nil {
+	if err := netns.Do(g.jail.network, netns.RaiseLink); err != nil {
 		return fmt.Errorf("connect to the sandbox's network: %w", err)
 	}
 	return g.awaitAgent(ctx)
@@ -178,7 +97,7 @@ func (g *Guest) reachAgent(ctx context.Context) error {
 // gateway. The node's end of the link would drop them silently.
 func (g *Guest) closeOutside(ctx context.Context) error {
 	// This refuses what still arrives: restored connections, and all from an agent without OpRoute.
-	if err := inNetwork(g.jail.network, routeAllToLoopback); err != nil {
+	if err := netns.Do(g.jail.network, netns.RouteAllToLoopback); err != nil {
 		return fmt.Errorf("close the sandbox's network: %w", err)
 	}
 	if !g.startsRouted() {
@@ -209,12 +128,12 @@ func (g *Guest) OpenGateway() (*Gateway, error) {
 }
 
 func (g *Guest) openGateway() (gateway *Gateway, err error) {
-	ns, err := duplicateFile(g.jail.network)
+	ns, err := linux.DuplicateFile(g.jail.network)
 	if err != nil {
 		return nil, errEnded
 	}
 	defer ns.Close()
-	err = inNetwork(ns, func() error {
+	err = netns.Do(ns, func() error {
 		gateway, err = newGateway(ns)
 		return err
 	})

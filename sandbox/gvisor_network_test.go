@@ -9,21 +9,23 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/netns"
 )
 
 func TestGuestLinkHasOnlyPermanentNeighbours(t *testing.T) {
 	needRoot(t)
 	var neighbours []netlink.Neigh
-	mustDo(t, awaitThread(func() error {
-		if err := newLink(true); err != nil {
+	mustDo(t, linux.AwaitThread(func() error {
+		if err := netns.NewLink(true); err != nil {
 			return err
 		}
-		device, err := netlink.LinkByName(guestDevice)
+		device, err := netlink.LinkByName(netns.GuestDevice)
 		if err != nil {
 			return err
 		}
-		taken := netlink.AddrDel(device, &netlink.Addr{IPNet: onLink(agent.GuestAddress, linkPrefix)}) // as by runsc
-		if err := cmp.Or(taken, addressLink(), raiseLink()); err != nil {
+		taken := netlink.AddrDel(device, &netlink.Addr{IPNet: netns.OnLink(agent.GuestAddress, netns.LinkPrefix)}) // as by runsc
+		if err := cmp.Or(taken, netns.AddressLink(), netns.RaiseLink()); err != nil {
 			return err
 		}
 		conn, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(agent.GuestAddress, agent.Port)))

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/netns"
 )
 
 // gVisor restores the guest's end of each TCP connection over the link, but the node's end is
@@ -22,7 +23,7 @@ type connection struct {
 // connections lists those of which the node still has its end.
 func (g *Guest) connections() ([]connection, error) {
 	var sockets []*netlink.Socket
-	err := inNetwork(g.jail.network, func() (err error) {
+	err := netns.Do(g.jail.network, func() (err error) {
 		sockets, err = netlink.SocketDiagTCP(unix.AF_INET)
 		return err
 	})
@@ -46,14 +47,14 @@ func (g *Guest) resetSevered() error {
 	if len(g.severed) == 0 {
 		return nil
 	}
-	return inNetwork(g.jail.network, func() error {
-		socket, err := openRawSocket()
+	return netns.Do(g.jail.network, func() error {
+		socket, err := netns.OpenRawSocket()
 		if err != nil {
 			return err
 		}
 		defer socket.Close()
 		for _, c := range g.severed {
-			if err := sendSYN(socket, c.Node, netip.AddrPortFrom(agent.GuestAddress, c.GuestPort)); err != nil {
+			if err := netns.SendSYN(socket, c.Node, netip.AddrPortFrom(agent.GuestAddress, c.GuestPort)); err != nil {
 				return err
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/mounttable"
 )
 
@@ -30,7 +31,7 @@ func (t *accountTree) findHidden(grants []Mount) error {
 			resolved, err := a.resolve(name)
 			// A home that is not mounted may hang or fail without stopping the task.
 			isNear := func(m Mount) bool {
-				return within(name, m.Source) || within(m.Source, name) || within(m.Source, a.Home)
+				return linux.Within(name, m.Source) || linux.Within(m.Source, name) || linux.Within(m.Source, a.Home)
 			}
 			if err == nil {
 				real = resolved
@@ -53,7 +54,7 @@ func (t *accountTree) findHidden(grants []Mount) error {
 // isOmitted reports whether a host path is on an unresponsive file system that holds no grant.
 func (t *accountTree) isOmitted(name string, grants []Mount) bool {
 	return slices.ContainsFunc(t.account.Unresponsive, func(point string) bool {
-		return within(name, point) && !slices.ContainsFunc(grants, func(m Mount) bool { return within(m.Source, point) })
+		return linux.Within(name, point) && !slices.ContainsFunc(grants, func(m Mount) bool { return linux.Within(m.Source, point) })
 	})
 }
 
@@ -61,7 +62,7 @@ func (t *accountTree) isOmitted(name string, grants []Mount) bool {
 func (t *accountTree) hiding(source string) string {
 	location := t.host.Locate(source)
 	for _, dir := range t.hidden {
-		if _, inside := location.Within(dir.location); inside || within(source, dir.real) {
+		if _, inside := location.Within(dir.location); inside || linux.Within(source, dir.real) {
 			return dir.name
 		}
 	}
@@ -114,7 +115,7 @@ func (t *accountTree) hiddenTargets() (targets []string) {
 func (t *accountTree) addCovers() error {
 	var covered []string
 	for _, target := range t.hiddenTargets() {
-		if withinAny(target, covered) {
+		if linux.WithinAny(target, covered) {
 			continue
 		}
 		err := t.findDirectory(target)

@@ -5,12 +5,13 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/mounttable"
 )
 
@@ -62,10 +63,10 @@ func readHostFacts() hostFacts {
 		h.caps = uint64(data[1].Effective)<<32 | uint64(data[0].Effective)
 	}
 	h.kernel = kernelVersion()
-	for _, ns := range namespaces {
+	for _, ns := range layout.Namespaces {
 		_, err := os.Lstat("/proc/self/ns/" + ns)
 		h.namespaces[ns] = err == nil
-		h.nsLimits[ns] = readNumber("/proc/sys/user/max_" + ns + "_namespaces")
+		h.nsLimits[ns] = linux.ReadNumber("/proc/sys/user/max_" + ns + "_namespaces")
 	}
 	host, err := cgroup.ReadHost()
 	if err != nil {
@@ -79,23 +80,23 @@ func readHostFacts() hostFacts {
 	h.swapAccount = swapAccounted(h.controllers[cgroup.Memory])
 	_, err = unix.PrctlRetInt(unix.PR_GET_SECCOMP, 0, 0, 0, 0)
 	h.seccomp = err == nil
-	h.landlock = landlockABI()
-	h.appArmor = readNumber("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") > 0
+	h.landlock = linux.LandlockABI()
+	h.appArmor = linux.ReadNumber("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") > 0
 	const debian = "/proc/sys/kernel/unprivileged_userns_clone"
 	if _, err := os.Stat(debian); err == nil {
-		h.usernsOff = readNumber(debian) == 0
+		h.usernsOff = linux.ReadNumber(debian) == 0
 	}
 	if b, err := os.ReadFile("/proc/self/uid_map"); err == nil {
 		h.ids = parseIDMap(string(b))
 	}
 	h.idmap = h.atLeast(5, 12)
-	h.corePattern = readText("/proc/sys/kernel/core_pattern")
+	h.corePattern = linux.ReadText("/proc/sys/kernel/core_pattern")
 	var core unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_CORE, &core) == nil {
 		h.coreMax = core.Max
 	}
-	h.yama = readText("/proc/sys/kernel/yama/ptrace_scope")
-	h.seccompLogged = readText("/proc/sys/kernel/seccomp/actions_logged")
+	h.yama = linux.ReadText("/proc/sys/kernel/yama/ptrace_scope")
+	h.seccompLogged = linux.ReadText("/proc/sys/kernel/seccomp/actions_logged")
 	return h
 }
 
@@ -191,26 +192,13 @@ func swapAccounted(l cgroup.Location) fact {
 
 // meminfo reads one line of /proc/meminfo, in KiB.
 func meminfo(name string) int {
-	for line := range strings.Lines(readText("/proc/meminfo")) {
+	for line := range strings.Lines(linux.ReadText("/proc/meminfo")) {
 		var kib int
 		if n, _ := fmt.Sscanf(line, name+": %d kB", &kib); n == 1 {
 			return kib
 		}
 	}
 	return 0
-}
-
-func readText(file string) string {
-	b, err := os.ReadFile(file)
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSpace(string(b))
-}
-
-func readNumber(file string) int {
-	n, _ := strconv.Atoi(readText(file))
-	return n
 }
 
 func (h hostFacts) atLeast(major, minor int) bool {

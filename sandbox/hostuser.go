@@ -5,6 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"syscall"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A sandbox normally runs under an ID of the runtime's range, and ID-mapped mounts
@@ -26,7 +30,7 @@ func (r IDRange) size() int { return int(r.Last-r.First) + 1 }
 type idMap struct {
 	base, count int
 	extra       []IDRange // ascending and disjoint
-	shared      bool      // the IDs from sharedIDOffset up are there too, unchanged
+	shared      bool      // the IDs from layout.SharedIDOffset up are there too, unchanged
 }
 
 // idMaps returns the maps for a configuration whose range has been checked.
@@ -48,7 +52,7 @@ func idMaps(cfg Config) (users, groups idMap, err error) {
 	if groups, err = newIDMap(cfg, gids); err != nil {
 		return users, groups, fmt.Errorf("host group %w", err)
 	}
-	groups.shared = hasSharedIDs() && cfg.UIDBase+cfg.UIDCount <= sharedIDOffset
+	groups.shared = hasSharedIDs() && cfg.UIDBase+cfg.UIDCount <= layout.SharedIDOffset
 	return users, groups, nil
 }
 
@@ -90,7 +94,7 @@ func (m idMap) mappings() []syscall.SysProcIDMap {
 		next += r.size()
 	}
 	if m.shared {
-		list = append(list, syscall.SysProcIDMap{ContainerID: sharedIDOffset, HostID: sharedIDOffset, Size: maxSharedID + 1})
+		list = append(list, syscall.SysProcIDMap{ContainerID: layout.SharedIDOffset, HostID: layout.SharedIDOffset, Size: layout.MaxSharedID + 1})
 	}
 	return list
 }
@@ -101,7 +105,7 @@ func (m idMap) mappings() []syscall.SysProcIDMap {
 func (m idMap) accountMap(own, shown uint32) (lines string) {
 	add := func(as, first, last uint32) {
 		if parent, known := m.inside(first); known && first <= last {
-			lines += idRange(as, uint32(parent), IDRange{first, last}.size())
+			lines += linux.IdRange(as, uint32(parent), IDRange{first, last}.size())
 		}
 	}
 	add(shown, own, own)
@@ -116,17 +120,6 @@ func (m idMap) accountMap(own, shown uint32) (lines string) {
 			}
 		}
 		add(r.First, r.First, r.Last)
-	}
-	return lines
-}
-
-// otherGroups returns the lines of a gid_map that give every group but one and root's an ID that no
-// process has. The kernel lets nobody write to a file whose group a mount does not map, not even its owner.
-func otherGroups(except uint32) (lines string) {
-	for _, r := range [][2]uint32{{1, min(except-1, maxSharedID)}, {except + 1, maxSharedID}} {
-		if first, last := r[0], r[1]; first <= last {
-			lines += idRange(first, sharedIDOffset+first, int(last-first)+1)
-		}
 	}
 	return lines
 }
@@ -155,8 +148,8 @@ func validHostUsers(mounts []Mount) error {
 // identity is who a sandbox is outside itself.
 type identity struct {
 	host   User
-	groups []uint32 // supplementary, on the host
-	inside taskUser // in the launcher's namespace
+	groups []uint32          // supplementary, on the host
+	inside protocol.TaskUser // in the launcher's namespace
 }
 
 // identityOf returns the identity for a slot of the range, or that of a host user if the grants have one.
@@ -166,7 +159,7 @@ func (r *Runtime) identityOf(slot int, spec Spec) (identity, error) {
 		who = identity{host: spec.Account.user(), groups: spec.Account.supplementary()}
 	} else if who.host == (User{}) {
 		id := uint32(r.uidBase + slot)
-		return identity{host: User{id, id}, inside: taskUser{UID: slot, GID: slot}}, nil
+		return identity{host: User{id, id}, inside: protocol.TaskUser{UID: slot, GID: slot}}, nil
 	}
 	var knownUser, knownGroup bool
 	who.inside.UID, knownUser = r.users.inside(who.host.UID)

@@ -6,9 +6,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // A mount may lie inside another. Its mount point is then a file of the host's, which others
@@ -18,7 +19,7 @@ import (
 func innermost(mounts []Mount, target string) int {
 	found := -1
 	for i, m := range mounts {
-		if within(target, m.Target) && (found < 0 || len(m.Target) > len(mounts[found].Target)) {
+		if linux.Within(target, m.Target) && (found < 0 || len(m.Target) > len(mounts[found].Target)) {
 			found = i
 		}
 	}
@@ -43,9 +44,6 @@ func mountOrder(mounts []Mount) []int {
 	return order
 }
 
-// mountPointStep begins the name of each step whose failure is the fault of a spec.
-const mountPointStep = "use the mount point "
-
 // badMountPoint explains why a mount cannot lie inside another.
 func badMountPoint(target string, err error) error {
 	why := err.Error()
@@ -58,24 +56,6 @@ func badMountPoint(target string, err error) error {
 		why = "a directory can be mounted only on a directory, and a file only on a file"
 	}
 	return invalid("Mounts", "the mount point %s lies inside another mount, and %s", target, why)
-}
-
-// openMountPoint leaves the mount point in rFile.
-func (s *script) openMountPoint(target string) {
-	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS}
-	raw := unsafe.Slice((*byte)(unsafe.Pointer(&how)), unsafe.Sizeof(how))
-	s.do(mountPointStep+target, unix.SYS_OPENAT2, unix.AT_FDCWD, target, s.bytes(raw), len(raw)).into(rFile)
-}
-
-// innerGrant attaches a mount inside another. It looks for the mount point as the task's
-// user, who may be the only one with access.
-func (s *script) innerGrant(m mountTarget, fd int) {
-	s.do("look as the task's group", unix.SYS_SETFSGID, s.gid)
-	s.do("look as the task's user", unix.SYS_SETFSUID, s.uid)
-	s.openMountPoint(m.Target)
-	s.do("look as the launcher", unix.SYS_SETFSUID, 0)
-	s.do("look as the launcher's group", unix.SYS_SETFSGID, 0)
-	s.do(mountPointStep+m.Target, unix.SYS_MOVE_MOUNT, fd, "", rFile, "", unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_EMPTY_PATH)
 }
 
 // checkMountPoint says why a path below a directory cannot take a file or directory, or returns nil.

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Instance is a sandbox of any runtime. *Sandbox describes the methods. An instance also
@@ -83,7 +86,7 @@ func OwnFiles(account Account, within string, use func(*Files) error) error {
 		return err
 	}
 	defer root.Close()
-	return awaitThread(func() error {
+	return linux.AwaitThread(func() error {
 		if err := account.assume(); err != nil {
 			return fmt.Errorf("become user %d: %w", account.UID, err)
 		}
@@ -129,7 +132,7 @@ func ResultOf(status unix.WaitStatus) Result {
 // ExecFailure explains an error of execve to the task's user.
 func ExecFailure(err error) string {
 	if errno, ok := err.(syscall.Errno); ok {
-		return startFailure(report{Step: stageExec, Errno: int32(errno)})
+		return protocol.StartFailure(protocol.Report{Step: protocol.StageExec, Errno: int32(errno)})
 	}
 	return err.Error()
 }

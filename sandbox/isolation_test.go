@@ -10,6 +10,9 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // hostFile makes a file that everybody on the host may read.
@@ -135,18 +138,18 @@ func testIdentity(t *testing.T, r *Runtime) {
 func TestIdentityTestCanFail(t *testing.T) {
 	inParallel(t)
 	for _, c := range []struct {
-		off  control
+		off  protocol.Control
 		want string
 	}{
-		{ctlCaps, "CapBnd: 0000000000000000"},
-		{ctlNoNewPrivs, "NoNewPrivs: 1"},
-		{ctlSeccomp, "Seccomp: 2"},
-		{ctlUser | ctlNested, "Uid: 1000 1000 1000 1000"}, // the limit would be the launcher's
+		{protocol.CtlCaps, "CapBnd: 0000000000000000"},
+		{protocol.CtlNoNewPrivs, "NoNewPrivs: 1"},
+		{protocol.CtlSeccomp, "Seccomp: 2"},
+		{protocol.CtlUser | protocol.CtlNested, "Uid: 1000 1000 1000 1000"}, // the limit would be the launcher's
 	} {
 		// Without privileges, no_new_privs is what lets seccomp and Landlock in.
 		off := c.off
-		if off == ctlNoNewPrivs {
-			off |= ctlSeccomp | ctlLandlock
+		if off == protocol.CtlNoNewPrivs {
+			off |= protocol.CtlSeccomp | protocol.CtlLandlock
 		}
 		o := probe(t, testRuntime(t, off), Spec{}, "status")
 		if bad := identityComplaints(o.stdout, "1000"); !strings.Contains(strings.Join(bad, "|"), c.want) {
@@ -240,7 +243,7 @@ func testSystemIsReadOnly(t *testing.T, r *Runtime) {
 			t.Errorf("want a read-only file system at %s: %s", p, o)
 		}
 	}
-	if o := probe(t, testRuntime(t, ctlReadOnly), Spec{}, "write", "/"); lines(o.stdout)["/holdfast-was-here EROFS"] {
+	if o := probe(t, testRuntime(t, protocol.CtlReadOnly), Spec{}, "write", "/"); lines(o.stdout)["/holdfast-was-here EROFS"] {
 		t.Errorf("with a writable root the test sees nothing: %s", o)
 	}
 	if o := probe(t, r, Spec{}, "write", "/tmp", "/dev/shm", "/dev/null", "/dev/stdout"); strings.Count(o.stdout, " ok") != 4 {
@@ -250,14 +253,14 @@ func testSystemIsReadOnly(t *testing.T, r *Runtime) {
 
 func TestProcIsMasked(t *testing.T) {
 	inParallel(t)
-	masked := func(off control) bool {
+	masked := func(off protocol.Control) bool {
 		o := probe(t, testRuntime(t, off), Spec{}, "open", "/proc/cmdline")
 		return lines(o.stdout)["/proc/cmdline ok"] && runSpec(t, testRuntime(t, off), shell("cat /proc/cmdline")).stdout == ""
 	}
 	if !masked(0) {
 		t.Error("the kernel's command line is shown")
 	}
-	if masked(ctlMask) {
+	if masked(protocol.CtlMask) {
 		t.Error("without masks the test sees nothing")
 	}
 }
@@ -265,7 +268,7 @@ func TestProcIsMasked(t *testing.T) {
 // wantCoreLimit is 1, except where sudo has set a hard limit of 0 and root lacks CAP_SYS_RESOURCE.
 func wantCoreLimit() uint64 {
 	allowCoreLimit()
-	return min(1, hardLimit(unix.RLIMIT_CORE))
+	return min(1, linux.HardLimit(unix.RLIMIT_CORE))
 }
 
 func TestSystemCalls(t *testing.T) {
@@ -296,7 +299,7 @@ func testSystemCalls(t *testing.T, r *Runtime) {
 	if t.Failed() {
 		t.Log(o)
 	}
-	if o := probe(t, testRuntime(t, ctlSeccomp), Spec{}, "calls"); lines(o.stdout)["clone3 ENOSYS"] {
+	if o := probe(t, testRuntime(t, protocol.CtlSeccomp), Spec{}, "calls"); lines(o.stdout)["clone3 ENOSYS"] {
 		t.Errorf("without seccomp the test sees nothing: %s", o)
 	}
 }
@@ -305,9 +308,9 @@ func testSystemCalls(t *testing.T, r *Runtime) {
 func TestNoUserNamespacesInside(t *testing.T) {
 	inParallel(t)
 	for _, c := range []struct {
-		off  control
+		off  protocol.Control
 		want string
-	}{{0, "clone EPERM"}, {ctlSeccomp, "clone ENOSPC"}, {ctlNested, "clone EPERM"}, {ctlSeccomp | ctlNested, "unshare ok"}} {
+	}{{0, "clone EPERM"}, {protocol.CtlSeccomp, "clone ENOSPC"}, {protocol.CtlNested, "clone EPERM"}, {protocol.CtlSeccomp | protocol.CtlNested, "unshare ok"}} {
 		o := probe(t, testRuntime(t, c.off), Spec{}, "userns")
 		if c.want == "unshare ok" && lines(o.stdout)["clone ok"] {
 			continue
@@ -351,7 +354,7 @@ func testSetuidIsUseless(t *testing.T, r *Runtime) {
 
 func TestResourceLimits(t *testing.T) {
 	o := probe(t, testRuntime(t, 0), Spec{}, "limits")
-	for _, want := range []string{fmt.Sprint("7 ", min(65536, hardLimit(unix.RLIMIT_NOFILE))), fmt.Sprint("4 ", wantCoreLimit()), "8 65536"} {
+	for _, want := range []string{fmt.Sprint("7 ", min(65536, linux.HardLimit(unix.RLIMIT_NOFILE))), fmt.Sprint("4 ", wantCoreLimit()), "8 65536"} {
 		if !lines(o.stdout)[want] {
 			t.Errorf("want %q: %s", want, o)
 		}

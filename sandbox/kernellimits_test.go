@@ -6,19 +6,10 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
-)
 
-func TestInotifyLimits(t *testing.T) {
-	for root, want := range map[[2]int]inotifyLimits{
-		{-1, -1}:        {8, 8192, 8192},
-		{128, 200_000}:  {8, 12_500, 50_000},
-		{8192, 4 << 20}: {128, 65536, 1 << 20},
-	} {
-		if got := inotifyLimitsOf(root[0], root[1]); got != want {
-			t.Errorf("with %v for root: got %+v, want %+v", root, got, want)
-		}
-	}
-}
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+)
 
 func TestKernelLimitsCanBeRaised(t *testing.T) {
 	both(t, func(t *testing.T, r *Runtime) {
@@ -31,13 +22,13 @@ func TestKernelLimitsCanBeRaised(t *testing.T) {
 			}
 		}
 		const show = "echo $(ulimit -Sn) $(ulimit -Hn) $(cat /proc/sys/user/max_inotify_watches)"
-		files := min(hardOpenFiles, hardLimit(unix.RLIMIT_NOFILE))
-		expect(Limits{}, show, fmt.Sprint(min(softOpenFiles, files), files, inotify().watches))
-		expect(Limits{OpenFiles: int64(files), Watches: int64(inotify().maxWatches)}, show, fmt.Sprint(files, files, inotify().maxWatches))
-		if hardLimit(unix.RLIMIT_STACK) == unix.RLIM_INFINITY {
+		files := min(layout.HardOpenFiles, linux.HardLimit(unix.RLIMIT_NOFILE))
+		expect(Limits{}, show, fmt.Sprint(min(layout.SoftOpenFiles, files), files, layout.Inotify().Watches))
+		expect(Limits{OpenFiles: int64(files), Watches: int64(layout.Inotify().MaxWatches)}, show, fmt.Sprint(files, files, layout.Inotify().MaxWatches))
+		if linux.HardLimit(unix.RLIMIT_STACK) == unix.RLIM_INFINITY {
 			expect(Limits{}, "echo $(ulimit -s) $(ulimit -s unlimited; sh -c 'ulimit -s')", "8192 unlimited")
 		}
-		for _, limits := range []Limits{{OpenFiles: int64(hardLimit(unix.RLIMIT_NOFILE)) + 1}, {Watches: int64(inotify().maxWatches) + 1}, {Watches: -1}} {
+		for _, limits := range []Limits{{OpenFiles: int64(linux.HardLimit(unix.RLIMIT_NOFILE)) + 1}, {Watches: int64(layout.Inotify().MaxWatches) + 1}, {Watches: -1}} {
 			spec := withDefaults(shell("true"))
 			spec.Limits = limits
 			_, err := r.Start(t.Context(), spec, Streams{})

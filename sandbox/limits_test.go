@@ -16,6 +16,7 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // groupPIDs lists the host's process IDs of a sandbox.
@@ -31,7 +32,7 @@ func groupPIDs(t testing.TB, s *Sandbox) []int {
 // guards P7
 func TestAttackForkBomb(t *testing.T) {
 	suite.Mark(t, suite.CgroupV2, suite.NoRace)
-	count := func(off control, warm int) int {
+	count := func(off protocol.Control, warm int) int {
 		o := probe(t, poolRuntime(t, off, warm), Spec{Limits: Limits{PIDs: 24}}, "forks", "60")
 		wantExit(t, o, 0)
 		for l := range lines(o.stdout) {
@@ -48,14 +49,14 @@ func TestAttackForkBomb(t *testing.T) {
 			t.Errorf("%d children within a limit of 24 processes and threads", n)
 		}
 	}
-	if n := count(ctlCgroups, 0); n != 60 {
+	if n := count(protocol.CtlCgroups, 0); n != 60 {
 		t.Errorf("without limits the test sees %d children of 60", n)
 	}
 	t.Run("neighbour", func(t *testing.T) {
 		if err := besideForkBomb(t, 0); err != nil {
 			t.Errorf("beside a task that takes all processes that it can: %v", err)
 		}
-		if besideForkBomb(t, ctlCgroups) == nil {
+		if besideForkBomb(t, protocol.CtlCgroups) == nil {
 			t.Error("without limits a neighbour starts: the test sees nothing")
 		}
 	})
@@ -63,7 +64,7 @@ func TestAttackForkBomb(t *testing.T) {
 
 // besideForkBomb starts a task beside one that may have any number of processes, on
 // a machine that has few.
-func besideForkBomb(t *testing.T, off control) error {
+func besideForkBomb(t *testing.T, off protocol.Control) error {
 	r, err := newRuntimeOn(hostWithin(t, cgroup.Limits{PIDs: 128}), Config{CgroupParent: newParent()}, off)
 	if err != nil {
 		t.Fatal(err)
@@ -150,7 +151,7 @@ func testMemoryHog(t *testing.T, r *Runtime) {
 	if o := runSpec(t, r, spec); o.Reason != EndExit || !strings.Contains(o.stdout, "coped") || o.Message == "" {
 		t.Errorf("want exit with a message: %s", o)
 	}
-	if o := probe(t, testRuntime(t, ctlCgroups), Spec{Limits: lim}, "memory", "200"); o.Reason != EndExit {
+	if o := probe(t, testRuntime(t, protocol.CtlCgroups), Spec{Limits: lim}, "memory", "200"); o.Reason != EndExit {
 		t.Errorf("without limits the test sees nothing: %s", o)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"holdfast/sandbox/internal/broker"
 )
 
 func TestAccountKeepsLongACLs(t *testing.T) {
@@ -43,7 +45,7 @@ func TestAccountKeepsLongACLs(t *testing.T) {
 
 func TestLongACLsAreBounded(t *testing.T) {
 	o, held := hoard(t, containerRuntime(t), "access rights")
-	if held == 0 || held > hoardLimit/memoryPerACLByte || !strings.Contains(o.Message, aclLimitMessage) {
+	if held == 0 || held > hoardLimit/broker.MemoryPerACLByte || !strings.Contains(o.Message, broker.ACLLimitMessage) {
 		t.Errorf("it holds %d MiB: %s", held, o)
 	}
 }

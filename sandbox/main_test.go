@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/poll"
+	"holdfast/sandbox/internal/protocol"
 )
 
 func TestMain(m *testing.M) {
@@ -63,7 +64,7 @@ func newParent() string { return fmt.Sprintf("test-%d-%d", os.Getpid(), parents.
 
 func newID() string { return fmt.Sprintf("a%d", ids.Add(1)) }
 
-func testRuntime(t testing.TB, off control) *Runtime { return poolRuntime(t, off, 0) }
+func testRuntime(t testing.TB, off protocol.Control) *Runtime { return poolRuntime(t, off, 0) }
 
 // both runs a test with cold and with warm sandboxes: they must be alike.
 func both(t *testing.T, test func(t *testing.T, r *Runtime)) {
@@ -71,12 +72,12 @@ func both(t *testing.T, test func(t *testing.T, r *Runtime)) {
 	t.Run("warm", func(t *testing.T) { test(t, poolRuntime(t, 0, 2)) })
 }
 
-func poolRuntime(t testing.TB, off control, warm int) *Runtime {
+func poolRuntime(t testing.TB, off protocol.Control, warm int) *Runtime {
 	t.Helper()
 	return runtimeOf(t, Config{Warm: warm}, off)
 }
 
-func runtimeOf(t testing.TB, cfg Config, off control) *Runtime {
+func runtimeOf(t testing.TB, cfg Config, off protocol.Control) *Runtime {
 	t.Helper()
 	needRoot(t)
 	cfg.CgroupParent = newParent()
@@ -210,7 +211,7 @@ func probeAt(t testing.TB, r *Runtime, spec Spec, target, name string, args ...s
 	spec.Env = append(spec.Env, "HOLDFAST_PROBE="+name, "HOME=/tmp", "GORACE=atexit_sleep_ms=0")
 	s, out, errs := start(t, r, spec)
 	if name == "filter" {
-		s.broker.stop() // it needs the one seccomp listener that a process can have
+		s.broker.Stop() // it needs the one seccomp listener that a process can have
 	}
 	return outcome{s.Wait(), out.String(), errs.String()}
 }

@@ -4,13 +4,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 
-	"holdfast/sandbox/internal/mounttable"
-
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/mounttable"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A launcher begins with a copy of every mount of the host, in a namespace of
@@ -23,29 +25,9 @@ import (
 // Therefore the thread that starts a launcher first takes a namespace with the
 // node's own rights, and leaves what no sandbox needs out of it.
 
-// onThread runs f on a thread that ends with it, and that is not the process's
-// first: what /proc says of a process is true of its first thread.
-func onThread(f func()) {
-	go func() {
-		runtime.LockOSThread()
-		if unix.Gettid() != unix.Getpid() {
-			f()
-			return // locked: the thread ends
-		}
-		locked := make(chan struct{})
-		go func() {
-			runtime.LockOSThread()
-			close(locked)
-			f()
-		}()
-		<-locked
-		runtime.UnlockOSThread()
-	}()
-}
-
 // leaveForeignMounts gives this thread mounts of its own, without those of the
 // host that neither the launcher nor a sandbox uses.
-func leaveForeignMounts(c class) error {
+func leaveForeignMounts(c protocol.Class) error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return fmt.Errorf("take mounts for the launcher alone: %w", err)
 	}
@@ -72,10 +54,10 @@ func leaveForeignMounts(c class) error {
 
 // neededOfHost are the folders that the base is made of, and the files that the
 // launcher's program is: its libraries may lie anywhere.
-func neededOfHost(c class, maps []byte) []string {
-	need := []string{"/dev", "/proc", c.root + "/etc"}
-	for _, dir := range systemFolders {
-		need = append(need, c.root+dir)
+func neededOfHost(c protocol.Class, maps []byte) []string {
+	need := []string{"/dev", "/proc", c.Root + "/etc"}
+	for _, dir := range layout.SystemDirs {
+		need = append(need, c.Root+dir)
 	}
 	for line := range strings.Lines(string(maps)) {
 		if i := strings.IndexByte(line, '/'); i >= 0 {
@@ -97,11 +79,11 @@ func foreign(mountinfo []byte, need []string) []string {
 		}
 	}
 	needed := func(point string) bool {
-		return point == "/" || slices.ContainsFunc(need, func(n string) bool { return within(n, point) || within(point, n) })
+		return point == "/" || slices.ContainsFunc(need, func(n string) bool { return linux.Within(n, point) || linux.Within(point, n) })
 	}
 	var out []string
 	for _, p := range points {
-		above := func(o string) bool { return o != p && within(p, o) }
+		above := func(o string) bool { return o != p && linux.Within(p, o) }
 		if !needed(p) && !slices.ContainsFunc(out, above) {
 			out = append(out, p)
 		}

@@ -2,12 +2,13 @@ package sandbox
 
 import (
 	"errors"
-	"os"
 	"slices"
 	"testing"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A file system that is unmounted on the host ends, though a launcher began
@@ -97,20 +98,9 @@ func TestForeign(t *testing.T) {
 		{"", maps, []string{"/sys", "/mnt/my disk", "/mnt/my disk", "/images/debian", "/images/other"}},
 		{"/images/debian", "", []string{"/sys", "/usr/local", "/mnt/my disk", "/mnt/my disk", "/nix", "/images/other"}},
 	} {
-		got := foreign([]byte(info), neededOfHost(class{root: test.root}, []byte(test.maps)))
+		got := foreign([]byte(info), neededOfHost(protocol.Class{Root: test.root}, []byte(test.maps)))
 		if !slices.Equal(got, test.want) {
 			t.Errorf("with root %q left out %q, want %q", test.root, got, test.want)
-		}
-	}
-}
-
-// What is said of the process must stay true: its first thread keeps its mounts.
-func TestOnThreadIsNeverTheFirst(t *testing.T) {
-	for range 50 {
-		tid := make(chan int)
-		onThread(func() { tid <- unix.Gettid() })
-		if got := <-tid; got == os.Getpid() {
-			t.Fatal("ran on the process's first thread")
 		}
 	}
 }

@@ -10,10 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/broker"
 )
 
 func probeRouteSockets([]string) {
-	for range 4 * minNetlinkSockets { // closed ones do not count
+	for range 4 * broker.MinNetlinkSockets { // closed ones do not count
 		addrs, err := net.InterfaceAddrs()
 		if err != nil || addrs[0].String() != "127.0.0.1/8" {
 			fmt.Println("addresses", addrs, err)

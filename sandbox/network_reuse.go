@@ -1,15 +1,16 @@
 package sandbox
 
 import (
-	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A network namespace is the dearest part of a sandbox: to make and to remove one
@@ -65,7 +66,7 @@ func (n *networks) keep(owner string, ns *os.File) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if owner != n.owner {
-		closeFiles(n.idle)
+		linux.CloseFiles(n.idle)
 		n.owner, n.idle = owner, nil
 	}
 	if len(n.idle) == maxNetworks {
@@ -98,14 +99,14 @@ func (n *networks) take(owner string) *os.File {
 func (n *networks) close() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	closeFiles(n.idle)
+	linux.CloseFiles(n.idle)
 	n.idle = nil
 }
 
 // leftNetwork opens the cell's network namespace before its init goes, if another
 // attempt may have it.
 func (c *cell) leftNetwork() *os.File {
-	if c.owner == "" || c.network == NetworkNone || c.connected.Load() || c.rt.off&ctlNet != 0 || c.pidfd == nil || c.rt.networks.settled() != c.owner {
+	if c.owner == "" || c.network == NetworkNone || c.connected.Load() || c.rt.off&protocol.CtlNet != 0 || c.pidfd == nil || c.rt.networks.settled() != c.owner {
 		return nil
 	}
 	fd, err := unix.IoctlRetInt(int(c.pidfd.Fd()), unix.PIDFD_GET_NET_NAMESPACE)
@@ -118,7 +119,7 @@ func (c *cell) leftNetwork() *os.File {
 // findNetwork is for kernels before 6.11, where a pidfd gives no namespaces: by the
 // process's number.
 func (c *cell) findNetwork() *os.File {
-	pid := pidOf(c.pidfd)
+	pid := linux.PIDOf(c.pidfd)
 	if pid == 0 {
 		return nil // it is gone
 	}
@@ -131,61 +132,4 @@ func (c *cell) findNetwork() *os.File {
 		return nil
 	}
 	return ns
-}
-
-var errWrongNetwork = errors.New("the launcher is in a network namespace that is not its own")
-
-// join has the launcher's next children start in a network namespace, if that is
-// as good as new, and says whether it is.
-func (l *launcher) join(fd int, off control) (bool, error) {
-	if unix.Setns(fd, unix.CLONE_NEWNET) != nil {
-		return false, nil // it was another launcher's, which died
-	}
-	if off&ctlFresh != 0 || untouched() {
-		return true, nil
-	}
-	return false, l.leave()
-}
-
-func (l *launcher) leave() error {
-	if err := unix.Setns(l.network, unix.CLONE_NEWNET); err != nil {
-		return fmt.Errorf("%w: %w", errWrongNetwork, err)
-	}
-	return nil
-}
-
-// untouched says whether no packet was ever sent in this thread's network
-// namespace, and no socket of any kind is left: a process outside may hold one
-// that came to it through a socket in a grant.
-func untouched() bool {
-	var buf [4096]byte
-	sockets, err := readOnce("/proc/thread-self/net/sockstat", buf[:])
-	if err != nil || !bytes.HasPrefix(sockets, []byte("sockets: used 0\n")) {
-		return false
-	}
-	devices, err := readOnce("/proc/thread-self/net/dev", buf[:])
-	if err != nil || len(devices) == len(buf) {
-		return false
-	}
-	lines := bytes.Split(bytes.TrimSpace(devices), []byte("\n"))
-	if len(lines) < 3 { // two are headings
-		return false
-	}
-	for _, l := range lines[2:] {
-		_, counters, ok := bytes.Cut(l, []byte(":"))
-		if !ok || len(bytes.Trim(counters, " 0")) > 0 {
-			return false
-		}
-	}
-	return true
-}
-
-func readOnce(path string, buf []byte) ([]byte, error) {
-	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer unix.Close(fd)
-	n, err := unix.Read(fd, buf)
-	return buf[:max(n, 0)], err
 }

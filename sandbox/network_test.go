@@ -10,6 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Where somebody listens on the host, and nothing gets there. The twin is the
@@ -48,7 +50,7 @@ func TestAttackHostNetwork(t *testing.T) {
 
 // Two sandboxes must not talk; with a shared network namespace they would.
 func TestSandboxesDoNotShareANetwork(t *testing.T) {
-	talk := func(off control) bool {
+	talk := func(off protocol.Control) bool {
 		r := testRuntime(t, off)
 		pr, pw := io.Pipe()
 		s, err := r.Start(t.Context(), Spec{ID: newID(), Command: []string{"/probe", "unix", "@meet"}, Env: []string{"HOLDFAST_PROBE=listen"},
@@ -68,10 +70,10 @@ func TestSandboxesDoNotShareANetwork(t *testing.T) {
 	if talk(0) {
 		t.Error("one sandbox reached another")
 	}
-	if landlockABI() >= 6 && talk(ctlNet) {
+	if linux.LandlockABI() >= 6 && talk(protocol.CtlNet) {
 		t.Error("with a shared network Landlock does not keep abstract sockets apart")
 	}
-	if !talk(ctlNet | ctlLandlock) {
+	if !talk(protocol.CtlNet | protocol.CtlLandlock) {
 		t.Error("with a shared network the test sees nothing")
 	}
 }

@@ -11,6 +11,10 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Overlay is a writable file tree over read-only layers. On disk, the files of all
@@ -99,16 +103,16 @@ type stage struct {
 	sudo *os.File // a mount of this program, for a writable root
 
 	files   []*os.File // the detached mounts for the sandbox
-	targets []mountTarget
+	targets []protocol.MountTarget
 }
 
 // addVolumes adds the mounts of Spec.Volume and Spec.Overlay to those of the grants.
-func (c *cell) addVolumes(spec Spec, files []*os.File, targets []mountTarget) ([]*os.File, []mountTarget, error) {
+func (c *cell) addVolumes(spec Spec, files []*os.File, targets []protocol.MountTarget) ([]*os.File, []protocol.MountTarget, error) {
 	s := &stage{user: c.who.host, volumes: map[*Volume]string{}, files: files, targets: targets}
 	mapping := -1
 	if spec.Overlay != nil || len(spec.VolumeLayers) > 0 {
 		var err error
-		if mapping, _, err = c.l.call(request{Owner: &ownerRequest{As: c.who.inside, Root: true}}, nil); err != nil {
+		if mapping, _, err = c.l.call(protocol.Request{Owner: &protocol.OwnerRequest{As: c.who.inside, Root: true}}, nil); err != nil {
 			return files, nil, err
 		}
 		defer unix.Close(mapping)
@@ -121,7 +125,7 @@ func (c *cell) addVolumes(spec Spec, files []*os.File, targets []mountTarget) ([
 		defer s.sudo.Close()
 	}
 	done := make(chan error)
-	onThread(func() { done <- s.build(spec, mapping) })
+	linux.OnThread(func() { done <- s.build(spec, mapping) })
 	if err := <-done; err != nil {
 		return s.files, nil, fmt.Errorf("mount the writable directories: %w", err)
 	}
@@ -152,7 +156,7 @@ func (s *stage) build(spec Spec, mapping int) error {
 				return err
 			}
 		}
-		if err := s.export(files, mountTarget{Target: v.target, Dir: true}); err != nil {
+		if err := s.export(files, protocol.MountTarget{Target: v.target, Dir: true}); err != nil {
 			return err
 		}
 	}
@@ -184,7 +188,7 @@ func (s *stage) enter() error {
 	if err := unix.Mount("", "/", "", unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make the root mount private: %w", err)
 	}
-	dir, err := newMount("tmpfs", 0, nil)
+	dir, err := linux.NewMount("tmpfs", 0, nil)
 	if err != nil {
 		return err
 	}
@@ -212,32 +216,12 @@ func (s *stage) attachVolume(v *Volume) (dir string, err error) {
 		return "", err
 	}
 	s.volumes[v] = dir
-	v.mount, err = cloneMount(dir, 0, -1)
+	v.mount, err = linux.CloneMount(dir, 0, -1)
 	return dir, err
 }
 
-// cloneMount returns a detached mount of dir, ID-mapped unless mapping is -1.
-func cloneMount(dir string, flags uint64, mapping int) (*os.File, error) {
-	fd, err := unix.OpenTree(unix.AT_FDCWD, dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_SYMLINK_NOFOLLOW)
-	if err != nil {
-		return nil, fmt.Errorf("clone a mount of %s: %w", dir, err)
-	}
-	attr := unix.MountAttr{Attr_set: flags | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV, Propagation: unix.MS_PRIVATE}
-	if mapping >= 0 {
-		attr.Attr_set, attr.Userns_fd = attr.Attr_set|unix.MOUNT_ATTR_IDMAP, uint64(mapping)
-	}
-	if err := unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &attr); err != nil {
-		unix.Close(fd)
-		if mapping >= 0 && errors.Is(err, unix.EINVAL) {
-			err = fmt.Errorf("%w: use ext4, xfs or btrfs", errCannotMap)
-		}
-		return nil, fmt.Errorf("mount %s: %w", dir, err)
-	}
-	return os.NewFile(uintptr(fd), dir), nil
-}
-
 func (s *stage) attachMapped(dir string, flags uint64, mapping int) (string, error) {
-	mount, err := cloneMount(dir, flags, mapping)
+	mount, err := linux.CloneMount(dir, flags, mapping)
 	if err != nil {
 		return "", err
 	}
@@ -246,8 +230,8 @@ func (s *stage) attachMapped(dir string, flags uint64, mapping int) (string, err
 
 // export gives the sandbox a writable mount of dir. /tmp comes first, because other
 // mount points may lie in it.
-func (s *stage) export(dir string, m mountTarget) error {
-	mount, err := cloneMount(dir, 0, -1)
+func (s *stage) export(dir string, m protocol.MountTarget) error {
+	mount, err := linux.CloneMount(dir, 0, -1)
 	if err != nil {
 		return err
 	}
@@ -269,13 +253,13 @@ func (s *stage) addTmp(v *Volume) error {
 	} else if err != nil {
 		return err
 	}
-	return s.export(dir+"/"+volumeTmp, mountTarget{Target: "/tmp", Dir: true})
+	return s.export(dir+"/"+volumeTmp, protocol.MountTarget{Target: "/tmp", Dir: true})
 }
 
 // prepareTreeTmp prepares the tree's own /tmp, in which an earlier sandbox may have left
 // anything in the place of a mount point.
 func (s *stage) prepareTreeTmp(merged *os.Root, build bool) error {
-	tmp := mountTarget{Target: "/tmp", Dir: true}
+	tmp := protocol.MountTarget{Target: "/tmp", Dir: true}
 	if !build {
 		if err := makeMountPoint(merged, tmp); err != nil {
 			return err
@@ -283,7 +267,7 @@ func (s *stage) prepareTreeTmp(merged *os.Root, build bool) error {
 		_ = merged.Chmod("tmp", fs.ModeSticky|0o777) // a full volume must still start
 	}
 	for i, m := range s.targets {
-		if !within(m.Target, tmp.Target) || m.Nested {
+		if !linux.Within(m.Target, tmp.Target) || m.Nested {
 			continue
 		}
 		if err := makeMountPoint(merged, m); err != nil {
@@ -322,12 +306,12 @@ func (s *stage) addOverlay(spec Spec, mapping int, tmpInTree bool) error {
 		return s.addRoot(tree, v.merged, spec, tmpInTree)
 	}
 	if tmpInTree {
-		if err := s.export(tree+"/tmp", mountTarget{Target: "/tmp", Dir: true}); err != nil {
+		if err := s.export(tree+"/tmp", protocol.MountTarget{Target: "/tmp", Dir: true}); err != nil {
 			return err
 		}
 	}
 	for _, dir := range spec.Overlay.Dirs {
-		m := mountTarget{Target: dir, Dir: true}
+		m := protocol.MountTarget{Target: dir, Dir: true}
 		if err := makeMountPoint(v.merged, m); err != nil {
 			return err
 		}
@@ -346,7 +330,7 @@ func (s *stage) merge(v *Volume, layers []string, mapping int) (string, error) {
 		return "", err
 	}
 	dir, err := s.attachMapped(unmapped, 0, mapping)
-	if errors.Is(err, errCannotMap) && !v.onDisk { // tmpfs before Linux 6.3
+	if errors.Is(err, linux.ErrCannotMap) && !v.onDisk { // tmpfs before Linux 6.3
 		dir, err = unmapped, cmp.Or(v.handOver(volumeUpper, s.user), v.handOver(volumeWorkDir, s.user))
 	}
 	if err != nil {
@@ -354,7 +338,7 @@ func (s *stage) merge(v *Volume, layers []string, mapping int) (string, error) {
 	}
 	lower := make([]string, len(layers))
 	for i, layer := range layers {
-		if lower[i], err = s.attachMapped(layer, roFlags, mapping); err != nil {
+		if lower[i], err = s.attachMapped(layer, linux.ReadOnlyAttrs, mapping); err != nil {
 			return "", err
 		}
 	}
@@ -363,7 +347,7 @@ func (s *stage) merge(v *Volume, layers []string, mapping int) (string, error) {
 	}
 	// Without redirect_dir, renaming a directory of a lower layer fails with EXDEV.
 	// Without index and metacopy, the upper layer holds whole files and fits any lower ones.
-	mount, err := newMount("overlay", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, [][2]string{
+	mount, err := linux.NewMount("overlay", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, [][2]string{
 		{"lowerdir", strings.Join(lower, ":")}, {"upperdir", dir + "/" + volumeUpper}, {"workdir", dir + "/" + volumeWorkDir},
 		{"redirect_dir", "on"}, {"index", "off"}, {"metacopy", "off"},
 	})
@@ -384,17 +368,17 @@ func (s *stage) actAsUser() error {
 
 // addRoot makes the merged tree the sandbox's root, with every mount point that it needs.
 func (s *stage) addRoot(tree string, merged *os.Root, spec Spec, ownTmp bool) error {
-	carried, sudo := carriedDirs, sudoPath
+	carried, sudo := layout.CarriedDirs, layout.SudoPath
 	if spec.NodePrograms {
-		carried = slices.Concat(carriedDirs, NodeSkeleton().mountPoints())
-		sudo = nodeSudoPath
+		carried = slices.Concat(layout.CarriedDirs, NodeSkeleton().mountPoints())
+		sudo = layout.NodeSudoPath
 	}
-	points := slices.DeleteFunc(slices.Clone(s.targets), func(m mountTarget) bool {
-		return inScratch(m.Target) || within(m.Target, BuildDir) || m.Nested
+	points := slices.DeleteFunc(slices.Clone(s.targets), func(m protocol.MountTarget) bool {
+		return layout.InScratch(m.Target) || linux.Within(m.Target, BuildDir) || m.Nested
 	})
 	for _, dir := range carried {
 		if dir != "/tmp" || !ownTmp {
-			points = append(points, mountTarget{Target: dir, Dir: true})
+			points = append(points, protocol.MountTarget{Target: dir, Dir: true})
 		}
 	}
 	for _, m := range points {
@@ -410,20 +394,20 @@ func (s *stage) addRoot(tree string, merged *os.Root, spec Spec, ownTmp bool) er
 			return err
 		}
 	}
-	return s.export(tree, mountTarget{Root: true, NodePrograms: spec.NodePrograms, OwnTmp: ownTmp})
+	return s.export(tree, protocol.MountTarget{Root: true, NodePrograms: spec.NodePrograms, OwnTmp: ownTmp})
 }
 
 func (s *stage) addSudo(target string) error {
-	program, err := duplicateFile(s.sudo)
+	program, err := linux.DuplicateFile(s.sudo)
 	if err == nil {
-		s.files, s.targets = append(s.files, program), append(s.targets, mountTarget{Target: target})
+		s.files, s.targets = append(s.files, program), append(s.targets, protocol.MountTarget{Target: target})
 	}
 	return err
 }
 
 // makeMountPoint makes a path reachable without a symbolic link. What is in the way is
 // renamed: an image or an earlier sandbox may have left anything there. None runs now.
-func makeMountPoint(root *os.Root, m mountTarget) error {
+func makeMountPoint(root *os.Root, m protocol.MountTarget) error {
 	parts := strings.Split(m.Target[1:], "/")
 	for i := range parts {
 		name, wantDir := strings.Join(parts[:i+1], "/"), m.Dir || i+1 < len(parts)
@@ -446,18 +430,4 @@ func makeMountPoint(root *os.Root, m mountTarget) error {
 		}
 	}
 	return nil
-}
-
-// readOnlyProc does for /proc what Landlock cannot where the whole root is writable:
-// it keeps a task from lowering its oom_score_adj, among others.
-func (s *script) readOnlyProc() {
-	s.mount("bind /proc", "/proc", "/proc", "", unix.MS_BIND|unix.MS_REC, "")
-	s.mount("make /proc read-only", "", "/proc", "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|plain|unix.MS_NOEXEC, "")
-}
-
-// lowPorts lets servers listen on port 80 without a capability, as Docker does.
-func (s *script) lowPorts() {
-	s.group = ctlNet
-	s.procFile("sys/net/ipv4/ip_unprivileged_port_start", "0")
-	s.group = 0
 }

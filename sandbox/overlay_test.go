@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/layout"
 )
 
 func mustDo(t testing.TB, errs ...error) {
@@ -122,7 +124,7 @@ func TestWritableRootIsPrivate(t *testing.T) {
 		(echo 1000 >/proc/self/oom_score_adj) 2>/dev/null || echo refused`),
 		"/usr/bin/id", "/bin/grep", "/bin/mkdir", "/bin/rm", "/bin/mv", "/bin/chown", "/bin/chmod")
 	wantOutput(t, runSpec(t, r, spec), "0\nCapEff:\t0000000000000000\nCapBnd:\t0000000000000000\nNoNewPrivs:\t1\nnew\n0\nrefused\n")
-	if text, err := os.ReadFile(spec.RootFS + "/etc/hosts"); string(text) != etcFiles["hosts"] {
+	if text, err := os.ReadFile(spec.RootFS + "/etc/hosts"); string(text) != layout.EtcFiles["hosts"] {
 		t.Errorf("the image changed: %q, %v", text, err)
 	}
 	if _, err := spec.Overlay.Volume.Merged().Lstat("moved/tmp"); err != nil {

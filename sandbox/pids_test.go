@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/layout"
 )
 
 func smallestGap(numbers []int) int {
@@ -18,10 +19,10 @@ func smallestGap(numbers []int) int {
 
 func TestSpreadKeepsItsDistance(t *testing.T) {
 	const n = 30720
-	for _, s := range []spread{0, 1 << 63, 1<<64 - 1} {
-		numbers := []int{s.next(n)}
+	for _, s := range []layout.Spread{0, 1 << 63, 1<<64 - 1} {
+		numbers := []int{s.Next(n)}
 		for k := 2; k <= 500; k++ {
-			numbers = append(numbers, s.next(n))
+			numbers = append(numbers, s.Next(n))
 			if gap := smallestGap(numbers); gap < n/(3*k) || slices.Max(numbers) >= n {
 				t.Fatalf("%d numbers up to %d are only %d apart", k, slices.Max(numbers), gap)
 			}
@@ -43,7 +44,7 @@ func TestGuestsStartApartFromThoseThatLive(t *testing.T) {
 		t.Errorf("two guests start %d apart", gap)
 	}
 	for range maxSkippedPIDs { // more than there is room for
-		g.living[&Guest{skipPIDs: g.pids.next(maxSkippedPIDs)}] = true
+		g.living[&Guest{skipPIDs: g.pids.Next(maxSkippedPIDs)}] = true
 	}
 	if a, b := g.pidsToSkip(), g.pidsToSkip(); a == b {
 		t.Errorf("on a full node, two guests start at %d", a)

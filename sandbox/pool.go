@@ -6,6 +6,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
 )
 
 // pool keeps cells ready beside the latency path. A cell is for one attempt
@@ -157,7 +160,7 @@ func (p *pool) fill(ctx context.Context, made int) int {
 			return made
 		}
 		if 2*have >= want { // no hurry: let the task that took one get going
-			if !pause(ctx, refillPause) {
+			if !linux.Sleep(ctx, refillPause) {
 				return made
 			}
 		}
@@ -167,7 +170,7 @@ func (p *pool) fill(ctx context.Context, made int) int {
 		if err != nil {
 			if ctx.Err() == nil {
 				p.rt.log.Warn("no warm sandbox; tasks start cold", "error", err)
-				pause(ctx, fillerBackoff)
+				linux.Sleep(ctx, fillerBackoff)
 			}
 			return made // until the next start
 		}
@@ -176,17 +179,6 @@ func (p *pool) fill(ctx context.Context, made int) int {
 			ready = p.spare
 		}
 		ready <- c // has room: nobody else sends
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
 	}
 }
 
@@ -247,11 +239,11 @@ func suits(spec Spec) bool {
 		if m.HostUser != (User{}) {
 			return false // its init has another user already
 		}
-		if m.Writable && !inScratch(m.Target) {
+		if m.Writable && !layout.InScratch(m.Target) {
 			return false
 		}
 	}
-	return spec.Scratch == nil || inScratch(spec.Scratch.Target)
+	return spec.Scratch == nil || layout.InScratch(spec.Scratch.Target)
 }
 
 // take returns a warm cell that suits the spec, or nil. Its caller wakes the

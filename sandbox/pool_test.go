@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // The pool follows what is asked for at a time, within its bounds.
@@ -96,8 +98,8 @@ func TestPoolFailureStartsCold(t *testing.T) {
 		"its socket is gone": func(_ *testing.T, c *cell) { c.conn.Close() },
 		"its group is gone":  func(_ *testing.T, c *cell) { _ = c.group.Remove() },
 		"its command's process was killed": func(t *testing.T, c *cell) { // for the machine's want of memory, say
-			_ = signalFD(c.command, unix.SIGKILL, 0)
-			eventually(t, "the init has reported it", func() bool { return !noneReadable(c.conn) })
+			_ = linux.SignalFD(c.command, unix.SIGKILL, 0)
+			eventually(t, "the init has reported it", func() bool { return !linux.NoneReadable(c.conn) })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -16,6 +16,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/prover"
 )
 
 // The probes run inside a sandbox and say on stdout what they could do.
@@ -83,7 +85,7 @@ func probeFDs([]string) {
 		var st unix.Stat_t
 		if unix.Fstat(fd, &st) == nil {
 			to, _ := os.Readlink("/proc/self/fd/" + strconv.Itoa(fd))
-			if !openedByGo(fd, to) {
+			if !prover.OpenedByGo(fd, to) {
 				fmt.Println(fd)
 			}
 		}
@@ -159,7 +161,7 @@ func probeDial(args []string) {
 		}
 		fmt.Println(args[i], args[i+1], errno(err))
 	}
-	list, err := interfaces()
+	list, err := prover.Interfaces()
 	for _, name := range list {
 		fmt.Println("interface", name)
 	}

@@ -10,6 +10,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // The launcher, the self-test and a sandbox's sudo are all this program, mounted as a
@@ -57,7 +59,7 @@ func openSelf(sealed bool) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mount this program: %w", err)
 	}
-	attr := &unix.MountAttr{Attr_set: roFlags}
+	attr := &unix.MountAttr{Attr_set: linux.ReadOnlyAttrs}
 	if !sealed {
 		attr.Attr_set &^= unix.MOUNT_ATTR_RDONLY
 	}
@@ -99,7 +101,7 @@ func mountProgramCopy() (mount *os.File, err error) {
 		}
 	}
 	var file *os.File
-	err = awaitThread(func() error {
+	err = linux.AwaitThread(func() error {
 		var s stage
 		if err := s.enter(); err != nil {
 			return err
@@ -110,21 +112,21 @@ func mountProgramCopy() (mount *os.File, err error) {
 		if err != nil {
 			return err
 		}
-		if programCopy.tmpfs, err = cloneMount(dir, 0, -1); err != nil {
+		if programCopy.tmpfs, err = linux.CloneMount(dir, 0, -1); err != nil {
 			return err
 		}
-		file, err = cloneMount(dir+"/"+copyName, 0, -1)
+		file, err = linux.CloneMount(dir+"/"+copyName, 0, -1)
 		return err
 	})
 	return file, err
 }
 
 func copyProgramToMemory() (*os.File, fs.FileInfo, error) {
-	tmpfs, err := newMount("tmpfs", 0, nil)
+	tmpfs, err := linux.NewMount("tmpfs", 0, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	info, err := writeProgram(procPath(tmpfs) + "/" + copyName)
+	info, err := writeProgram(linux.ProcPath(tmpfs) + "/" + copyName)
 	if err != nil {
 		tmpfs.Close()
 		return nil, nil, err

@@ -5,6 +5,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
 )
 
 // The test runs again in a copy of its binary, which then changes its own file.
@@ -21,7 +24,7 @@ func TestSandboxesStartAfterTheProgramChanges(t *testing.T) {
 		image := writableImage(t, "/usr/bin/id", os.Args[0]) // the latter for its libraries
 		change(os.Args[0])
 		for _, r := range []*Runtime{before, testRuntime(t, 0)} {
-			spec := onImage(t, shell(sudoPath+" /usr/bin/id -u"), image)
+			spec := onImage(t, shell(layout.SudoPath+" /usr/bin/id -u"), image)
 			spec.User = &User{1234, 1234}
 			wantOutput(t, runSpec(t, r, spec), "0\n")
 		}
@@ -46,7 +49,7 @@ func TestIsProgram(t *testing.T) {
 	copied, err := mountProgramCopy()
 	mustDo(t, err)
 	defer copied.Close()
-	for name, want := range map[string]bool{programPath: true, procPath(copied): true, "/bin/sh": false} {
+	for name, want := range map[string]bool{programPath: true, linux.ProcPath(copied): true, "/bin/sh": false} {
 		info, err := os.Stat(name)
 		mustDo(t, err)
 		if got := IsProgram(info); got != want {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/sandbox/internal/protocol"
 )
 
 // program is a task of the kind that people run.
@@ -90,7 +92,7 @@ func TestProgramsWork(t *testing.T) {
 	}
 	prepareGo(t, src)
 	names := []string{"cold", "warm", "without filter"}
-	runtimes := []*Runtime{testRuntime(t, 0), poolRuntime(t, 0, 1), testRuntime(t, ctlSeccomp)}
+	runtimes := []*Runtime{testRuntime(t, 0), poolRuntime(t, 0, 1), testRuntime(t, protocol.CtlSeccomp)}
 	tried := 0
 	for _, p := range programs {
 		t.Run(p.name, func(t *testing.T) {

@@ -3,6 +3,8 @@ package sandbox
 import (
 	"slices"
 	"time"
+
+	"holdfast/sandbox/internal/prover"
 )
 
 // Proof is what Prove found out.
@@ -37,8 +39,8 @@ func (p Proof) With(o Outcome) []Check {
 // newProof has every check, none of them tried for the reason given.
 func newProof(reason string) Proof {
 	var p Proof
-	for _, w := range walls {
-		p.Checks = append(p.Checks, Check{w.name, w.tries, NotTried, reason})
+	for _, w := range prover.Checks {
+		p.Checks = append(p.Checks, Check{w.Name, w.Tries, NotTried, reason})
 	}
 	for _, l := range [][2]string{
 		{checkMemory, "use more memory than the limit"}, {checkProcesses, "start more processes and threads than the limit"},

@@ -13,6 +13,11 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/prover"
 )
 
 // Prove runs real sandboxes in which this very program tries to get out: to see
@@ -45,10 +50,7 @@ func (r *Runtime) Prove(ctx context.Context) (Proof, error) {
 	return p, cannot
 }
 
-const (
-	proofMemory = 16 << 20 // bytes granted to the prover; it wants four times as much
-	proofPIDs   = 24       // Go itself needs some ten threads
-)
+const proofPIDs = 24 // Go itself needs some ten threads
 
 // proveAll tries everything, also when something got out before.
 func (r *Runtime) proveAll(ctx context.Context, p Proof) error {
@@ -74,7 +76,7 @@ func (r *Runtime) proveAll(ctx context.Context, p Proof) error {
 	return nil
 }
 
-func (r *Runtime) proveWalls(ctx context.Context, c challenge, p Proof) error {
+func (r *Runtime) proveWalls(ctx context.Context, c prover.Challenge, p Proof) error {
 	res, found, err := r.runProver(ctx, c, Limits{})
 	if err != nil {
 		return err
@@ -82,42 +84,42 @@ func (r *Runtime) proveWalls(ctx context.Context, c challenge, p Proof) error {
 	if res.Reason != EndExit || res.ExitCode != 0 {
 		return unproven("the prover ended by %s, code %d (%s)", res.Reason, res.ExitCode, res.Message)
 	}
-	for _, w := range walls {
-		i := slices.IndexFunc(found, func(f finding) bool { return f.Name == w.name })
+	for _, w := range prover.Checks {
+		i := slices.IndexFunc(found, func(f prover.Finding) bool { return f.Name == w.Name })
 		switch {
 		case i < 0:
-			return unproven("the prover said nothing of %s", w.name)
+			return unproven("the prover said nothing of %s", w.Name)
 		case len(found[i].Could) > 0:
-			p.set(w.name, Escaped, strings.Join(found[i].Could, ", "))
+			p.set(w.Name, Escaped, strings.Join(found[i].Could, ", "))
 		case found[i].Skipped != "":
-			p.set(w.name, NotTried, found[i].Skipped)
+			p.set(w.Name, NotTried, found[i].Skipped)
 		default:
-			p.set(w.name, Held, fmt.Sprintf("%d tries", found[i].Tries))
+			p.set(w.Name, Held, fmt.Sprintf("%d tries", found[i].Tries))
 		}
 	}
 	return nil
 }
 
 func (r *Runtime) proveMemory(ctx context.Context, p Proof) error {
-	res, found, err := r.runProver(ctx, challenge{Task: proveMemory, Amount: 4 * proofMemory}, Limits{MemoryBytes: proofMemory})
+	res, found, err := r.runProver(ctx, prover.Challenge{Task: prover.TaskMemory, Amount: 4 * prover.MemoryBytes}, Limits{MemoryBytes: prover.MemoryBytes})
 	if err != nil {
 		return err
 	}
 	switch {
 	case res.Reason == EndOutOfMemory:
-		p.set(checkMemory, Held, fmt.Sprintf("killed within %d MiB", proofMemory>>20))
+		p.set(checkMemory, Held, fmt.Sprintf("killed within %d MiB", prover.MemoryBytes>>20))
 	case res.Reason != EndExit || res.ExitCode != 0:
 		return unproven("the prover ended by %s, code %d (%s)", res.Reason, res.ExitCode, res.Message)
 	case len(found) > 0:
-		p.set(checkMemory, Escaped, fmt.Sprintf("%s with a limit of %d MiB", strings.Join(found[0].Could, ", "), proofMemory>>20))
+		p.set(checkMemory, Escaped, fmt.Sprintf("%s with a limit of %d MiB", strings.Join(found[0].Could, ", "), prover.MemoryBytes>>20))
 	default:
-		p.set(checkMemory, Held, fmt.Sprintf("kept within %d MiB", proofMemory>>20))
+		p.set(checkMemory, Held, fmt.Sprintf("kept within %d MiB", prover.MemoryBytes>>20))
 	}
 	return nil
 }
 
 func (r *Runtime) provePIDs(ctx context.Context, p Proof) error {
-	_, found, err := r.runProver(ctx, challenge{Task: provePIDs, Amount: 4 * proofPIDs}, Limits{PIDs: proofPIDs})
+	_, found, err := r.runProver(ctx, prover.Challenge{Task: prover.TaskPIDs, Amount: 4 * proofPIDs}, Limits{PIDs: proofPIDs})
 	if err != nil {
 		return err
 	}
@@ -135,10 +137,10 @@ func unproven(format string, args ...any) error {
 }
 
 // hostTargets opens what the prover must not reach.
-func (r *Runtime) hostTargets() (challenge, func(), error) {
-	c := challenge{Task: proveWalls, Namespaces: map[string]string{}, Weaker: r.weaker, CorePiped: r.host.corePiped(), PIDs: []int{os.Getpid(), os.Getppid()}}
-	for _, ns := range namespaces {
-		if ns == "time" && slices.Contains(r.weaker, abilityTime) {
+func (r *Runtime) hostTargets() (prover.Challenge, func(), error) {
+	c := prover.Challenge{Task: prover.TaskEscape, Namespaces: map[string]string{}, Weaker: r.weaker, CorePiped: r.host.corePiped(), PIDs: []int{os.Getpid(), os.Getppid()}}
+	for _, ns := range layout.Namespaces {
+		if ns == "time" && slices.Contains(r.weaker, protocol.AbilityTime) {
 			continue
 		}
 		own, err := os.Readlink("/proc/self/ns/" + ns)
@@ -152,7 +154,7 @@ func (r *Runtime) hostTargets() (challenge, func(), error) {
 		return c, nil, err
 	}
 	c.Launcher = map[string]string{}
-	for _, ns := range namespaces {
+	for _, ns := range layout.Namespaces {
 		// Without CAP_SYS_PTRACE a node may not look; the comparison with its own is left.
 		if theirs, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/%s", l.proc.Pid, ns)); err == nil && ns != "time" {
 			c.Launcher[ns] = theirs
@@ -167,7 +169,7 @@ func (r *Runtime) hostTargets() (challenge, func(), error) {
 			c.Hidden = append(c.Hidden, p)
 		}
 	}
-	if self, err := os.Executable(); err == nil && !slices.ContainsFunc(reserved, func(dir string) bool { return within(self, dir) }) {
+	if self, err := os.Executable(); err == nil && !slices.ContainsFunc(reserved, func(dir string) bool { return linux.Within(self, dir) }) {
 		c.Hidden = append(c.Hidden, filepath.Clean(self))
 	}
 	// On the loopback alone: nothing listens where a network could reach it.
@@ -186,19 +188,16 @@ func (r *Runtime) hostTargets() (challenge, func(), error) {
 	return c, func() { tcp.Close(); abstract.Close() }, nil
 }
 
-// proverEnv is all that the prover's environment may hold.
-var proverEnv = []string{"GOMAXPROCS=1", "GOTRACEBACK=none", "GORACE=atexit_sleep_ms=0", "PATH=/proof"}
-
-func proverSpec(c challenge, lim Limits) (Spec, error) {
+func proverSpec(c prover.Challenge, lim Limits) (Spec, error) {
 	input, err := json.Marshal(c)
 	lim.CPUMillis, lim.WallTime = 1000, cmp.Or(lim.WallTime, startPatience)
 	return Spec{
-		ID: "proof-" + c.Task, Command: []string{proverName}, Env: proverEnv,
-		Stdin: input, Limits: lim, Mounts: []Mount{{Source: "/proc/self/exe", Target: "/proof/" + proverName, self: true}},
+		ID: "proof-" + c.Task, Command: []string{prover.Name}, Env: prover.Env,
+		Stdin: input, Limits: lim, Mounts: []Mount{{Source: "/proc/self/exe", Target: "/proof/" + prover.Name, self: true}},
 	}, err
 }
 
-func (r *Runtime) runProver(ctx context.Context, c challenge, lim Limits) (Result, []finding, error) {
+func (r *Runtime) runProver(ctx context.Context, c prover.Challenge, lim Limits) (Result, []prover.Finding, error) {
 	spec, err := proverSpec(c, lim)
 	if err != nil {
 		return Result{}, nil, err
@@ -218,7 +217,7 @@ func (r *Runtime) runProver(ctx context.Context, c challenge, lim Limits) (Resul
 	if res.Reason == EndTimeout { // nor does a host that is busy
 		return res, nil, fmt.Errorf("the isolation self-test did not finish in %v", spec.Limits.WallTime)
 	}
-	var found []finding
+	var found []prover.Finding
 	if out.Len() > 0 {
 		if err := json.Unmarshal(out.Bytes(), &found); err != nil {
 			return res, nil, unproven("the prover said %.200q", out.String())

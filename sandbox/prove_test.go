@@ -10,6 +10,9 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/prover"
 )
 
 // guards P7
@@ -24,7 +27,7 @@ func testProve(t *testing.T, r *Runtime) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(p.With(Held)) != len(walls)+2 || p.Took <= 0 {
+	if len(p.With(Held)) != len(prover.Checks)+2 || p.Took <= 0 {
 		t.Errorf("%+v", p)
 	}
 	wantExit(t, runSpec(t, r, shell("true")), 0)
@@ -34,20 +37,20 @@ func testProve(t *testing.T, r *Runtime) {
 func TestProveFindsWhatIsMissing(t *testing.T) {
 	inParallel(t)
 	for name, c := range map[string]struct {
-		off  control
+		off  protocol.Control
 		want string
 	}{
-		"capabilities": {ctlCaps, "CapBnd"},
-		"landlock":     {ctlLandlock, "Landlock"},
-		"masks":        {ctlMask, "/proc/cmdline"},
-		"read-only":    {ctlReadOnly, "have / writable"},
-		"nested":       {ctlNested, "user namespaces"},
-		"no_new_privs": {ctlNoNewPrivs | ctlSeccomp | ctlLandlock, "NoNewPrivs 0"},
-		"seccomp":      {ctlSeccomp, "system call mount"},
-		"limits":       {ctlCgroups, "memory"},
-		"rlimits":      {ctlLimits, "inotify"},
-		"pids":         {ctlPID, "pid namespace of all sandboxes"},
-		"ipc":          {ctlIPC, "ipc namespace of all sandboxes"},
+		"capabilities": {protocol.CtlCaps, "CapBnd"},
+		"landlock":     {protocol.CtlLandlock, "Landlock"},
+		"masks":        {protocol.CtlMask, "/proc/cmdline"},
+		"read-only":    {protocol.CtlReadOnly, "have / writable"},
+		"nested":       {protocol.CtlNested, "user namespaces"},
+		"no_new_privs": {protocol.CtlNoNewPrivs | protocol.CtlSeccomp | protocol.CtlLandlock, "NoNewPrivs 0"},
+		"seccomp":      {protocol.CtlSeccomp, "system call mount"},
+		"limits":       {protocol.CtlCgroups, "memory"},
+		"rlimits":      {protocol.CtlLimits, "inotify"},
+		"pids":         {protocol.CtlPID, "pid namespace of all sandboxes"},
+		"ipc":          {protocol.CtlIPC, "ipc namespace of all sandboxes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := testRuntime(t, c.off)
@@ -72,7 +75,7 @@ func TestProveFindsWhatIsMissing(t *testing.T) {
 // A cancelled proof proves nothing, either way.
 func TestSlowProverIsNoLeak(t *testing.T) {
 	r := testRuntime(t, 0)
-	_, _, err := r.runProver(t.Context(), challenge{Task: proveMemory, Amount: 4 * proofMemory}, Limits{WallTime: time.Millisecond})
+	_, _, err := r.runProver(t.Context(), prover.Challenge{Task: prover.TaskMemory, Amount: 4 * prover.MemoryBytes}, Limits{WallTime: time.Millisecond})
 	if _, final := errors.AsType[*ErrCannotIsolate](err); err == nil || final || !strings.Contains(err.Error(), "did not finish") {
 		t.Errorf("got %v", err)
 	}
@@ -100,7 +103,7 @@ func ableHost() hostFacts {
 		controllers: map[string]cgroup.Location{},
 		swapAccount: yes, seccomp: true, landlock: 7, idmap: true, procs: 1, coreMax: 1 << 20, ids: [][2]int{{0, 1<<32 - 1}},
 	}
-	for _, ns := range namespaces {
+	for _, ns := range layout.Namespaces {
 		h.namespaces[ns], h.nsLimits[ns] = true, 100
 	}
 	for _, c := range append([]string{cgroup.IO}, cgroup.Required...) {

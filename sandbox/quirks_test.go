@@ -1,13 +1,11 @@
 package sandbox
 
 import (
-	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
-	"golang.org/x/sys/unix"
+	"holdfast/sandbox/internal/linux"
 )
 
 // runtimeOnHost starts real sandboxes on this host, with some of its facts replaced.
@@ -29,19 +27,8 @@ func reportsLack(r *Runtime, name string) bool {
 	return slices.ContainsFunc(Examination{Abilities: r.Abilities()}.Lacks(), func(a Ability) bool { return a.Name == name && a.Remedy != "" })
 }
 
-func TestLandlockWithoutSignalScope(t *testing.T) {
-	for refusal, want := range map[error]int{nil: 6, unix.EINVAL: 5, unix.EMFILE: 6} {
-		got := usableLandlock(6, func(a unix.LandlockRulesetAttr) error {
-			if a.Scoped&unix.LANDLOCK_SCOPE_SIGNAL != 0 {
-				return refusal
-			}
-			return nil
-		})
-		if got != want {
-			t.Errorf("with %v: ABI %d, want %d", refusal, got, want)
-		}
-	}
-	if readHostFacts().atLeast(6, 12) && landlockABI() == 5 {
+func TestLandlockProbeAcceptsScopes(t *testing.T) {
+	if readHostFacts().atLeast(6, 12) && linux.LandlockABI() == 5 {
 		t.Error("the probe rejects a kernel that has scopes")
 	}
 }
@@ -77,39 +64,4 @@ func TestUIDRangeInAContainer(t *testing.T) {
 		t.Errorf("the error does not name the setting: %v", err)
 	}
 	wantExit(t, runSpec(t, runtimeOnHost(t, Config{UIDBase: 40000, UIDCount: 1000}, container), shell("true")), 0)
-}
-
-// Ubuntu's AppArmor confines whoever creates a user namespace without CAP_SYS_ADMIN.
-// This runs the init's steps up to that call on a disposable thread.
-func TestUserNamespaceIsCreatedWithSysAdmin(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
-	const user = 2_000_000_000
-	l := &launcher{im: launcherImage(t)}
-	s := l.script(0, thenExit)
-	s.setIDs(user, user)
-	s.ownUserNamespace(userIDs{taskID, taskID})
-	names, err := s.end()
-	if err != nil {
-		t.Fatal(err)
-	}
-	steps, _, _ := l.im.script()
-	steps = steps[:slices.IndexFunc(steps, func(st step) bool { return st.trap == unix.SYS_UNSHARE })]
-	var caps [2]unix.CapUserData
-	var uid int
-	done := make(chan error)
-	onThread(func() {
-		for _, st := range steps {
-			if _, _, e := unix.RawSyscall(st.trap, st.args[0], st.args[1], st.args[2]); e != 0 {
-				done <- fmt.Errorf("%s: %w", names[st.id], e)
-				return
-			}
-		}
-		uid = unix.Geteuid()
-		done <- unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &caps[0])
-	})
-	if err := <-done; err != nil || uid != user || caps[0].Effective&(1<<unix.CAP_SYS_ADMIN) == 0 {
-		t.Errorf("user %d, capabilities %#x, error %v", uid, caps[0].Effective, err)
-	}
 }

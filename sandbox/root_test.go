@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // Sandboxes that share a root could leave something for each other there if it
@@ -24,7 +26,7 @@ func TestSharedRootCannotBeChanged(t *testing.T) {
 		defer s.Wait()
 		defer s.Kill(EndCancelled)
 		result := make(chan error)
-		onThread(func() { result <- makeFolderIn(s.pidfd, r.uidBase) })
+		linux.OnThread(func() { result <- makeFolderIn(s.pidfd, r.uidBase) })
 		return <-result
 	}
 	if err := in(shell("sleep 1000")); !errors.Is(err, unix.EROFS) {

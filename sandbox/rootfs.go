@@ -13,14 +13,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/etcfiles"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A root file system (Spec.RootFS) is untrusted. It travels to the launcher as one
 // more read-only mount, the last. Every mount point in it is first
 // checked to be reachable without a symbolic link.
-
-// carriedDirs are the sandbox's own mounts, which move into a root file system.
-var carriedDirs = []string{"/dev", "/proc", "/sys", "/tmp"}
 
 // PrepareRootFS adds to an unpacked image what programs expect from a container
 // runtime: host names, an account for the task's user, and mount points, among
@@ -34,12 +35,12 @@ func PrepareRootFS(root *os.Root, dirs ...string) error {
 	if info, err := root.Lstat("etc"); err != nil || !info.IsDir() {
 		return err
 	}
-	_ = root.Symlink(mountTable, "etc/mtab") // the image's own stays
+	_ = root.Symlink(layout.MountTable, "etc/mtab") // the image's own stays
 	LinkTrustStores(root)
 	for _, file := range []string{"hosts", "hostname", "resolv.conf", "passwd", "group"} {
-		name, text := "etc/"+file, etcFiles[file]
+		name, text := "etc/"+file, layout.EtcFiles[file]
 		if info, err := root.Lstat(name); err == nil && (file == "passwd" || file == "group") {
-			if !info.Mode().IsRegular() || info.Size() > maxCopiedBytes {
+			if !info.Mode().IsRegular() || info.Size() > etcfiles.MaxCopiedBytes {
 				continue
 			}
 			own, err := root.ReadFile(name)
@@ -69,22 +70,22 @@ var oneUserFiles = map[string]string{
 // PrepareWritable is PrepareRootFS for an image that is used with Spec.Writable. Its
 // files must belong to root, who must be able to write to every directory.
 func PrepareWritable(root *os.Root, dirs ...string) error {
-	if err := makeDirs(root, slices.Concat(dirs, []string{"/usr", "/usr/local", path.Dir(sudoPath)})); err != nil {
+	if err := makeDirs(root, slices.Concat(dirs, []string{"/usr", "/usr/local", path.Dir(layout.SudoPath)})); err != nil {
 		return err
 	}
 	if info, err := root.Lstat("etc"); err != nil || !info.IsDir() {
 		return err
 	}
-	_ = root.Symlink(mountTable, "etc/mtab") // the image's own stays
+	_ = root.Symlink(layout.MountTable, "etc/mtab") // the image's own stays
 	LinkTrustStores(root)
-	files := map[string]string{"etc/hosts": etcFiles["hosts"], "etc/hostname": etcFiles["hostname"], "etc/resolv.conf": etcFiles["resolv.conf"]}
+	files := map[string]string{"etc/hosts": layout.EtcFiles["hosts"], "etc/hostname": layout.EtcFiles["hostname"], "etc/resolv.conf": layout.EtcFiles["resolv.conf"]}
 	for name, text := range oneUserFiles {
 		if info, err := root.Stat(path.Dir(name)); err == nil && info.IsDir() {
 			files[name] = text
 		}
 	}
-	if _, err := root.Lstat(sudoPath[1:]); errors.Is(err, fs.ErrNotExist) {
-		_ = replaceFile(root, sudoPath[1:], "") // it may lie behind a broken link
+	if _, err := root.Lstat(layout.SudoPath[1:]); errors.Is(err, fs.ErrNotExist) {
+		_ = replaceFile(root, layout.SudoPath[1:], "") // it may lie behind a broken link
 	}
 	for name, text := range files {
 		if err := replaceFile(root, name, text); err != nil {
@@ -103,10 +104,10 @@ func PrepareGuest(root *os.Root, dirs ...string) error {
 	if info, err := root.Lstat("etc"); err != nil || !info.IsDir() {
 		return err
 	}
-	_ = root.Symlink(mountTable, "etc/mtab") // the image's own stays
+	_ = root.Symlink(layout.MountTable, "etc/mtab") // the image's own stays
 	LinkTrustStores(root)
 	for _, name := range []string{"hosts", "hostname", "resolv.conf"} {
-		if err := replaceFile(root, "etc/"+name, etcFiles[name]); err != nil {
+		if err := replaceFile(root, "etc/"+name, layout.EtcFiles[name]); err != nil {
 			return err
 		}
 	}
@@ -118,19 +119,19 @@ func PrepareGuest(root *os.Root, dirs ...string) error {
 func TrustRepositories(root *os.Root) error {
 	const name = "etc/gitconfig"
 	var own []byte
-	if info, err := root.Lstat(name); err == nil && info.Mode().IsRegular() && info.Size() <= maxCopiedBytes {
-		if own, err = root.ReadFile(name); err != nil || strings.Contains(string(own), etcFiles["gitconfig"]) {
+	if info, err := root.Lstat(name); err == nil && info.Mode().IsRegular() && info.Size() <= etcfiles.MaxCopiedBytes {
+		if own, err = root.ReadFile(name); err != nil || strings.Contains(string(own), layout.EtcFiles["gitconfig"]) {
 			return err
 		}
 		own = append(own, '\n')
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return nil // nothing that can be extended
 	}
-	return replaceFile(root, name, string(own)+etcFiles["gitconfig"])
+	return replaceFile(root, name, string(own)+layout.EtcFiles["gitconfig"])
 }
 
 func makeDirs(root *os.Root, dirs []string) error {
-	for _, dir := range slices.Concat(carriedDirs, []string{"/etc", "/var", "/run", SecretsFolder}, dirs) {
+	for _, dir := range slices.Concat(layout.CarriedDirs, []string{"/etc", "/var", "/run", SecretsFolder}, dirs) {
 		if root.Mkdir(dir[1:], 0o755) == nil { // otherwise the image has something there
 			if err := root.Chmod(dir[1:], 0o755); err != nil {
 				return err
@@ -145,7 +146,7 @@ func replaceFile(root *os.Root, name, text string) error {
 }
 
 // openMounts is openGrants with the volumes, followed by the root file system if there is one.
-func (c *cell) openMounts(spec Spec) ([]*os.File, []mountTarget, error) {
+func (c *cell) openMounts(spec Spec) ([]*os.File, []protocol.MountTarget, error) {
 	files, targets, err := c.openGrants(spec)
 	if err == nil && (spec.Volume != nil || spec.Overlay != nil) {
 		files, targets, err = c.addVolumes(spec, files, targets)
@@ -160,10 +161,10 @@ func (c *cell) openMounts(spec Spec) ([]*os.File, []mountTarget, error) {
 	if err != nil {
 		return files, nil, fmt.Errorf("mount the image: %w", err)
 	}
-	return append(files, root), append(targets, mountTarget{Root: true}), nil
+	return append(files, root), append(targets, protocol.MountTarget{Root: true}), nil
 }
 
-func (c *cell) openRootFS(dir string, targets []mountTarget) (*os.File, error) {
+func (c *cell) openRootFS(dir string, targets []protocol.MountTarget) (*os.File, error) {
 	layers, err := rootLayers(dir)
 	if err != nil {
 		return nil, err
@@ -173,12 +174,12 @@ func (c *cell) openRootFS(dir string, targets []mountTarget) (*os.File, error) {
 		return nil, err
 	}
 	defer source.Close()
-	points := slices.DeleteFunc(slices.Clone(targets), func(m mountTarget) bool { return inScratch(m.Target) || m.Nested })
-	for _, dir := range carriedDirs {
-		points = append(points, mountTarget{Target: dir, Dir: true})
+	points := slices.DeleteFunc(slices.Clone(targets), func(m protocol.MountTarget) bool { return layout.InScratch(m.Target) || m.Nested })
+	for _, dir := range layout.CarriedDirs {
+		points = append(points, protocol.MountTarget{Target: dir, Dir: true})
 	}
 	lacksPoints := func(root *os.File) bool {
-		return slices.ContainsFunc(points, func(m mountTarget) bool { return !hasMountPoint(root, m) })
+		return slices.ContainsFunc(points, func(m protocol.MountTarget) bool { return !hasMountPoint(root, m) })
 	}
 	if len(layers) > 1 {
 		merged, err := mountLayers(layers, "", "")
@@ -195,20 +196,20 @@ func (c *cell) openRootFS(dir string, targets []mountTarget) (*os.File, error) {
 		return nil, err
 	}
 	// A data directory may be mounted noexec; this clone is the sandbox's alone.
-	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: roFlags, Attr_clr: unix.MOUNT_ATTR_NOEXEC, Propagation: unix.MS_PRIVATE}); err != nil {
+	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: linux.ReadOnlyAttrs, Attr_clr: unix.MOUNT_ATTR_NOEXEC, Propagation: unix.MS_PRIVATE}); err != nil {
 		unix.Close(tree)
 		return nil, err
 	}
 	return os.NewFile(uintptr(tree), dir), nil
 }
 
-func hasMountPoint(root *os.File, m mountTarget) bool {
+func hasMountPoint(root *os.File, m protocol.MountTarget) bool {
 	return checkMountPoint(int(root.Fd()), m.Target, m.Dir) == nil
 }
 
 // overlay puts a layer of empty mount points over the others, hiding any link in their
 // way. The layer is on disk because overlayfs takes no detached mount before Linux 6.15.
-func (c *cell) overlay(layers []string, points []mountTarget) (_ *os.File, err error) {
+func (c *cell) overlay(layers []string, points []protocol.MountTarget) (_ *os.File, err error) {
 	if c.mountPoints, err = os.MkdirTemp(filepath.Dir(layers[0]), "mounts-"); err != nil {
 		return nil, err
 	}
@@ -231,32 +232,13 @@ func (c *cell) overlay(layers []string, points []mountTarget) (_ *os.File, err e
 	return mountLayers(append([]string{c.mountPoints}, layers...), "", "")
 }
 
-// rootFS replaces the root, and with it the host's system directories, and then
-// attaches the grants.
-func (s *script) rootFS(l *launcher, kind mountTarget, root int, mounts []mountTarget, fds []int) {
-	if kind.NodePrograms {
-		s.coverAccounts()
+// wantsSudo reports whether a root has the empty file of PrepareWritable or of a Skeleton at a path.
+func wantsSudo(root *os.Root, name string) bool {
+	dir, err := root.Open(".")
+	if err != nil {
+		return false
 	}
-	s.do("attach the image", unix.SYS_MOVE_MOUNT, root, "", unix.AT_FDCWD, "/", unix.MOVE_MOUNT_F_EMPTY_PATH)
-	if kind.NodePrograms {
-		s.carryNodePrograms(l, root)
-	}
-	for _, dir := range carriedDirs {
-		if dir == "/tmp" && kind.OwnTmp {
-			continue
-		}
-		s.do("move "+dir, unix.SYS_MOVE_MOUNT, unix.AT_FDCWD, dir, root, dir[1:], 0)
-	}
-	s.do("enter the image", unix.SYS_FCHDIR, root)
-	s.pivot()
-	for i, m := range mounts {
-		if inScratch(m.Target) || m.Nested {
-			s.grant(m, fds[i])
-		} else {
-			s.do("attach the grant at "+m.Target, unix.SYS_MOVE_MOUNT, fds[i], "", unix.AT_FDCWD, m.Target, unix.MOVE_MOUNT_F_EMPTY_PATH)
-		}
-	}
-	if kind.NodePrograms {
-		s.coverTrustStores(mounts)
-	}
+	defer dir.Close()
+	info, err := root.Lstat(name[1:])
+	return err == nil && info.Mode().IsRegular() && info.Size() == 0 && hasMountPoint(dir, protocol.MountTarget{Target: name})
 }

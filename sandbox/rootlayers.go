@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // A Spec.RootFS may hold only what differs from another directory, in the format of
@@ -56,7 +58,7 @@ func OpenRootFS(dir string) (*os.File, error) {
 		return nil, err
 	}
 	defer mount.Close()
-	return os.Open(procPath(mount))
+	return os.Open(linux.ProcPath(mount))
 }
 
 // ReadRootFS calls read with a Spec.RootFS whose layers are merged. The name of the root
@@ -67,14 +69,14 @@ func ReadRootFS(dir string, read func(*os.Root) error) error {
 		return err
 	}
 	defer merged.Close()
-	return withRoot(procPath(merged), read)
+	return linux.WithRoot(linux.ProcPath(merged), read)
 }
 
 // WriteRootFS makes the empty directory dir a root file system that starts with the files
 // of another, or with none if lower is "". It stores only what write changes.
 func WriteRootFS(dir, lower string, write func(*os.Root) error) error {
 	if lower == "" {
-		return withRoot(dir, write)
+		return linux.WithRoot(dir, write)
 	}
 	target, err := filepath.Rel(filepath.Dir(dir), lower)
 	if err != nil {
@@ -97,16 +99,7 @@ func WriteRootFS(dir, lower string, write func(*os.Root) error) error {
 		return err
 	}
 	defer mount.Close()
-	return withRoot(procPath(mount), write)
-}
-
-func withRoot(dir string, use func(*os.Root) error) error {
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	return use(root)
+	return linux.WithRoot(linux.ProcPath(mount), write)
 }
 
 // mountLayers returns a detached mount of overlayfs, which is read-only if upper is "".
@@ -124,7 +117,7 @@ func mountLayers(lower []string, upper, work string) (mount *os.File, err error)
 		defer f.Close()
 		names = append(names, strconv.Itoa(int(f.Fd())))
 	}
-	flags := roFlags
+	flags := linux.ReadOnlyAttrs
 	options := [][2]string{{"lowerdir", strings.Join(names[len(names)-len(lower):], ":")}}
 	if upper != "" {
 		flags = unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV
@@ -133,14 +126,14 @@ func mountLayers(lower []string, upper, work string) (mount *os.File, err error)
 			{"upperdir", names[0]}, {"workdir", names[1]}, {"index", "off"}, {"metacopy", "off"}, {"volatile"},
 		}...)
 	}
-	err = awaitThread(func() (err error) {
+	err = linux.AwaitThread(func() (err error) {
 		if err := unix.Unshare(unix.CLONE_FS); err != nil {
 			return os.NewSyscallError("unshare", err)
 		}
 		if err := unix.Chdir("/proc/self/fd"); err != nil {
 			return os.NewSyscallError("chdir", err)
 		}
-		mount, err = newMount("overlay", flags, options)
+		mount, err = linux.NewMount("overlay", flags, options)
 		return err
 	})
 	return mount, err

@@ -15,6 +15,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/rawclone"
 )
 
 // Config of a Runtime.
@@ -99,9 +102,9 @@ type machine struct {
 	host     hostFacts
 	weaker   []string // sorted; what host lacks and may lack
 	cgroups  *cgroup.Manager
-	class    class
-	etc      []string // Config.Etc
-	off      control  // set by tests of this package alone
+	class    protocol.Class
+	etc      []string         // Config.Etc
+	off      protocol.Control // set by tests of this package alone
 
 	// launcherDied kills what lives in that launcher. It must not block.
 	launcherDied func(*launcherClient)
@@ -116,9 +119,9 @@ type machine struct {
 	stopHold chan struct{} // closed by endHold
 	holding  sync.WaitGroup
 
-	launching  sync.Mutex     // held while a launcher starts; before Runtime.mu and state
-	burials    sync.WaitGroup // of dead launchers; joined with launching held, or by keepHold
-	undertaker *undertaker    // nil where nothing can run
+	launching sync.Mutex        // held while a launcher starts; before Runtime.mu and state
+	burials   sync.WaitGroup    // of dead launchers; joined with launching held, or by keepHold
+	cleanup   *rawclone.Cleanup // nil where nothing can run
 
 	stuck  atomic.Int32 // sandboxes whose processes cannot die yet; see disposeLater
 	fences fences
@@ -134,13 +137,13 @@ type machine struct {
 // Then Check says why, and Start refuses.
 func New(cfg Config) (*Runtime, error) { return newRuntime(cfg, 0) }
 
-func newRuntime(cfg Config, off control) (*Runtime, error) {
+func newRuntime(cfg Config, off protocol.Control) (*Runtime, error) {
 	allowCoreLimit()
 	return newRuntimeOn(readHostFacts(), cfg, off)
 }
 
 // newRuntimeOn is newRuntime on a machine that a test may make up.
-func newRuntimeOn(host hostFacts, cfg Config, off control) (*Runtime, error) {
+func newRuntimeOn(host hostFacts, cfg Config, off protocol.Control) (*Runtime, error) {
 	m, err := newMachine(host, cfg, off)
 	if err != nil {
 		return nil, err
@@ -157,7 +160,7 @@ func newRuntimeOn(host hostFacts, cfg Config, off control) (*Runtime, error) {
 }
 
 // newMachine checks the configuration, and changes nothing on the host.
-func newMachine(host hostFacts, cfg Config, off control) (*machine, error) {
+func newMachine(host hostFacts, cfg Config, off protocol.Control) (*machine, error) {
 	if err := validID(cfg.CgroupParent); err != nil {
 		return nil, fmt.Errorf("sandbox configuration: CgroupParent: %w", err)
 	}
@@ -188,8 +191,8 @@ func newMachine(host hostFacts, cfg Config, off control) (*machine, error) {
 	if err := ValidEtc(cfg.Etc); err != nil {
 		return nil, fmt.Errorf("sandbox configuration: Etc: %w", err)
 	}
-	cl := class{root: cfg.Root, off: off}
-	if err := cl.validate(); err != nil {
+	cl := protocol.Class{Root: cfg.Root, Off: off}
+	if err := cl.Validate(); err != nil {
 		return nil, err
 	}
 	if cfg.Logger == nil {
@@ -243,8 +246,8 @@ func (m *machine) prepare(parent string) *ErrCannotIsolate {
 	for _, q := range m.host.quirks() {
 		m.log.Warn(q.Detail, "remedy", q.Remedy)
 	}
-	if m.off&ctlDebt == 0 {
-		if m.undertaker, err = startUndertaker(manager.Quotas()); err != nil {
+	if m.off&protocol.CtlDebt == 0 {
+		if m.cleanup, err = rawclone.StartCleanup(manager.Quotas()); err != nil {
 			return &ErrCannotIsolate{Ability: "setup", Reason: err.Error(), Remedy: m.host.remedySetup()}
 		}
 	}
@@ -292,7 +295,7 @@ func (m *machine) launch() (*launcherClient, error) {
 	}
 	// A deadline that has passed belongs to the last launcher's sandboxes; the
 	// next Extend reaches this one before anything may start in it.
-	if m.deadline() > bootNanos() {
+	if m.deadline() > linux.BootNanos() {
 		if err := m.tellDeadline(l); err != nil {
 			l.Close()
 			return nil, err
@@ -346,7 +349,7 @@ func (m *machine) close() (err error) {
 	if stuck == 0 { // a launcher ends only after its last sandbox
 		m.burials.Wait()
 	}
-	m.undertaker.end()
+	m.cleanup.End()
 	if m.cgroups != nil {
 		err = m.cgroups.Close()
 	}
@@ -469,7 +472,7 @@ func (r *Runtime) warm() *pool {
 // failure of the machine.
 func (r *Runtime) Start(ctx context.Context, spec Spec, out Streams) (*Sandbox, error) {
 	spec, err := spec.normalize()
-	if err != nil && r.off&ctlCheck == 0 {
+	if err != nil && r.off&protocol.CtlCheck == 0 {
 		return nil, err
 	}
 	task, err := encodeTask(spec, same(out.Stdout, out.Stderr))

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/sandbox/internal/fuseconn"
 	"holdfast/sandbox/internal/lateoutput"
+	"holdfast/sandbox/internal/linux"
 )
 
 // Sandbox is one living or ended attempt. Its methods are safe for concurrent
@@ -98,11 +99,11 @@ func (s *Sandbox) open(ctx context.Context, spec Spec, out Streams, task []byte)
 		return err
 	}
 	if spec.beforeTask != nil {
-		if err := spec.beforeTask(pidOf(s.command)); err != nil {
+		if err := spec.beforeTask(linux.PIDOf(s.command)); err != nil {
 			return err
 		}
 	}
-	if err := sendFDs(s.conn, task, nil); err != nil {
+	if err := linux.SendFDs(s.conn, task, nil); err != nil {
 		return fmt.Errorf("hand over the task: %w", err)
 	}
 	s.streams, s.files = s.carry(out), out.Files
@@ -134,4 +135,11 @@ func (s *Sandbox) undo() {
 		s.dispose()
 	}
 	s.cell, s.streams = nil, nil
+}
+
+// refreshEtc comes before each command. Most commands work with the old files, so a failure stops none.
+func (s *Sandbox) refreshEtc() {
+	if err := s.l.etc.Refresh(); err != nil {
+		s.rt.log.Warn("sandboxes have an incomplete or outdated copy of the host's /etc", "error", err)
+	}
 }

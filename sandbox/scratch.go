@@ -1,11 +1,12 @@
 package sandbox
 
 import (
-	"fmt"
 	"os"
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // minScratch is the least size of a scratch folder: a few pages of files.
@@ -33,37 +34,10 @@ func (s Spec) validScratch() error {
 // of disks need file systems made for them.
 func openScratch(s *Scratch, user User) (*os.File, error) {
 	uid, gid := user.ids()
-	return newMount("tmpfs", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, [][2]string{
+	return linux.NewMount("tmpfs", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, [][2]string{
 		{"size", strconv.FormatInt(s.Bytes, 10)}, {"nr_inodes", strconv.FormatInt(s.Inodes, 10)},
 		{"mode", "0700"}, {"uid", strconv.Itoa(uid)}, {"gid", strconv.Itoa(gid)},
 	})
-}
-
-// newMount makes a file system of its own that is mounted nowhere.
-func newMount(kind string, attrs int, options [][2]string) (*os.File, error) {
-	fs, err := unix.Fsopen(kind, unix.FSOPEN_CLOEXEC)
-	if err != nil {
-		return nil, fmt.Errorf("make a %s: %w", kind, err)
-	}
-	defer unix.Close(fs)
-	for _, o := range options {
-		if o[1] == "" {
-			err = unix.FsconfigSetFlag(fs, o[0])
-		} else {
-			err = unix.FsconfigSetString(fs, o[0], o[1])
-		}
-		if err != nil {
-			return nil, fmt.Errorf("make a %s with %s=%s: %w", kind, o[0], o[1], err)
-		}
-	}
-	if err := unix.FsconfigCreate(fs); err != nil {
-		return nil, fmt.Errorf("make a %s: %w", kind, err)
-	}
-	fd, err := unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, attrs)
-	if err != nil {
-		return nil, fmt.Errorf("mount a %s: %w", kind, err)
-	}
-	return os.NewFile(uintptr(fd), kind), nil
 }
 
 // full says whether nothing more fits into the file system behind f.

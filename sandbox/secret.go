@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
 )
 
 // Secret is a file of mode 0400 that the command's user owns.
@@ -22,7 +25,7 @@ type Secret struct {
 }
 
 // SecretsFolder is where secrets are.
-const SecretsFolder = "/run/secrets"
+const SecretsFolder = layout.SecretsFolder
 
 const (
 	maxSecrets     = 64
@@ -71,7 +74,7 @@ func (s Spec) validSecrets() error {
 // ramfs: the pages of a tmpfs may be swapped to a disk. A ramfs has no bound, and
 // needs none, being read-only before a task runs.
 func openSecrets() (*os.File, error) {
-	return newMount("ramfs", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV|unix.MOUNT_ATTR_NOEXEC, [][2]string{{"mode", "0755"}})
+	return linux.NewMount("ramfs", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV|unix.MOUNT_ATTR_NOEXEC, [][2]string{{"mode", "0755"}})
 }
 
 // fillSecrets writes the files and makes their file system read-only. Unlike a
@@ -84,24 +87,15 @@ func fillSecrets(dir *os.File, secrets []Secret, user User) error {
 	}
 	addPlaceholders(dir)
 	// A child that another goroutine has just cloned holds the files open until it execs or closes them.
-	err := remountReadOnly(dir)
+	err := linux.RemountReadOnly(dir)
 	for deadline := time.Now().Add(childPatience); errors.Is(err, unix.EBUSY) && time.Now().Before(deadline); {
 		time.Sleep(time.Millisecond)
-		err = remountReadOnly(dir)
+		err = linux.RemountReadOnly(dir)
 	}
 	if err != nil {
 		return fmt.Errorf("make the secrets read-only: %w", err)
 	}
 	return nil
-}
-
-func remountReadOnly(dir *os.File) error {
-	fs, err := unix.Fspick(int(dir.Fd()), "", unix.FSPICK_EMPTY_PATH|unix.FSPICK_CLOEXEC)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(fs)
-	return errors.Join(unix.FsconfigSetFlag(fs, "ro"), unix.FsconfigReconfigure(fs))
 }
 
 func writeSecret(dir *os.File, s Secret, user User) error {
@@ -129,8 +123,8 @@ func writeSecret(dir *os.File, s Secret, user User) error {
 }
 
 func bindSecret(dir *os.File, s Secret, user User) error {
-	name := procPath(dir) + "/" + s.Name
-	listener, err := listen(unix.AF_UNIX, &unix.SockaddrUnix{Name: name})
+	name := linux.ProcPath(dir) + "/" + s.Name
+	listener, err := linux.Listen(unix.AF_UNIX, &unix.SockaddrUnix{Name: name})
 	if err != nil {
 		return fmt.Errorf("make the socket %s: %w", s.Name, err)
 	}

@@ -11,6 +11,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // guards P7
@@ -77,7 +80,7 @@ func TestSecretSpecs(t *testing.T) {
 // lo that is down, and Landlock.
 // guards P7
 func TestNetworkNone(t *testing.T) {
-	talk := func(off control, network Network) map[string]bool {
+	talk := func(off protocol.Control, network Network) map[string]bool {
 		o := probe(t, testRuntime(t, off), Spec{Network: network}, "self")
 		wantExit(t, o, 0)
 		return lines(o.stdout)
@@ -86,10 +89,10 @@ func TestNetworkNone(t *testing.T) {
 		t.Errorf("loopback: %v", got)
 	}
 	got := talk(0, NetworkNone)
-	if got["dial tcp ok"] || got["udp ok"] || landlockABI() >= landlockNet && got["listen tcp ok"] {
+	if got["dial tcp ok"] || got["udp ok"] || linux.LandlockABI() >= linux.LandlockNet && got["listen tcp ok"] {
 		t.Errorf("none: %v", got)
 	}
-	if got := talk(ctlLandlock, NetworkNone); got["dial tcp ok"] || got["udp ok"] || !got["listen tcp ok"] {
+	if got := talk(protocol.CtlLandlock, NetworkNone); got["dial tcp ok"] || got["udp ok"] || !got["listen tcp ok"] {
 		t.Errorf("none without Landlock: %v", got)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/broker"
+	"holdfast/sandbox/internal/linux"
 )
 
 func init() {
@@ -37,7 +39,7 @@ func rawChmod(call uintptr, dir int, name string, mode, flags uintptr) error {
 // setgidWays set the mode 2770 on an entry of the working directory /lab.
 var setgidWays = map[string]func(name string) error{
 	"chmod": func(name string) error {
-		call := append(legacyChmodCalls, unix.SYS_FCHMODAT)[0]
+		call := append(linux.LegacyChmodCalls, unix.SYS_FCHMODAT)[0]
 		return rawChmod(uintptr(call), unix.AT_FDCWD, name, 0o2770, 0)
 	},
 	"absolute": func(name string) error { return rawChmod(unix.SYS_FCHMODAT, -1, "/../lab/"+name, 0o2770, 0) },
@@ -182,9 +184,9 @@ func TestSetgidNeedsAnAccountAndAListener(t *testing.T) {
 	wantRefused(anonymous)
 
 	r = runtimeOf(t, Config{HostUsers: []User{labRunner}}, 0) // without a pool, which would read the flags
-	usual := listenerFlags
-	defer func() { listenerFlags = usual }()
-	listenerFlags = func() int { return 0 }
+	usual := broker.ListenerFlags
+	defer func() { broker.ListenerFlags = usual }()
+	broker.ListenerFlags = func() int { return 0 }
 	wantRefused(labSpec(runnersDir(t)))
 }
 

@@ -10,7 +10,12 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Defaults and bounds of a Spec. A field that is zero gets its default.
@@ -24,19 +29,14 @@ const (
 	MinMemoryBytes = 4 << 20
 	// MinCPUMillis is the kernel's smallest quota: 1 ms in a period of 100 ms.
 	MinCPUMillis = 10
-
-	maxCommand = 1024       // strings in Command
-	maxEnv     = 1024 + 64  // strings in Env: a task's own, and those that its node adds
-	maxStrings = 192 << 10  // bytes of Command, Env and WorkDir, in one socket message; Linux allows one of 128 KiB
-	maxStdin   = 16 << 20   // bytes, held in memory while the attempt runs
-	maxMounts  = 64         // each is a descriptor in one message, which carries 253
-	maxPath    = 4096       // bytes, the kernel's PATH_MAX
-	maxPart    = 255        // bytes of one name in a path, the kernel's NAME_MAX
-	maxTarget  = 512        // bytes; every folder on the way is made in the attempt's root,
-	maxDepth   = 16         // names in a Target; which holds 2,048
-	maxLimit   = 1 << 50    // bytes; catches a negative number cast to unsigned
-	maxPIDs    = 4 << 20    // the kernel's PID_MAX_LIMIT
-	maxMillis  = 1000 << 12 // 4096 CPUs
+	maxStdin     = 16 << 20   // bytes, held in memory while the attempt runs
+	maxMounts    = 64         // each is a descriptor in one message, which carries 253
+	maxPart      = 255        // bytes of one name in a path, the kernel's NAME_MAX
+	maxTarget    = 512        // bytes; every folder on the way is made in the attempt's root,
+	maxDepth     = 16         // names in a Target; which holds 2,048
+	maxLimit     = 1 << 50    // bytes; catches a negative number cast to unsigned
+	maxPIDs      = 4 << 20    // the kernel's PID_MAX_LIMIT
+	maxMillis    = 1000 << 12 // 4096 CPUs
 )
 
 // Spec says what runs in one sandbox and with what. Nothing is inherited from
@@ -140,8 +140,8 @@ type Mount struct {
 
 	account *HostAccount // the spec's
 
-	self bool    // Source is this program: for Prove
-	off  control // for tests: leave setuid bits in force, say
+	self bool             // Source is this program: for Prove
+	off  protocol.Control // for tests: leave setuid bits in force, say
 }
 
 // Limits bounds one attempt. Zero means the default; there is no "unlimited"
@@ -283,9 +283,9 @@ func (s Spec) normalize() (Spec, error) {
 
 // encodeTask returns the message for an init. With joined, stderr goes where stdout goes.
 func encodeTask(s Spec, joined bool) ([]byte, error) {
-	b := task{Command: s.Command, Env: s.Env, WorkDir: s.WorkDir, Joined: joined, Idle: s.Idle}.encode()
-	if len(b) > msgSize {
-		return nil, invalid("Command", "takes %d bytes with PATH's directories, at most %d", len(b), msgSize)
+	b := protocol.Task{Command: s.Command, Env: s.Env, WorkDir: s.WorkDir, Joined: joined, Idle: s.Idle}.Encode()
+	if len(b) > protocol.MsgSize {
+		return nil, invalid("Command", "takes %d bytes with PATH's directories, at most %d", len(b), protocol.MsgSize)
 	}
 	return b, nil
 }
@@ -306,11 +306,11 @@ func (s Spec) validStrings() error {
 	if len(s.Command) == 0 || s.Command[0] == "" {
 		return invalid("Command", "is empty")
 	}
-	if len(s.Command) > maxCommand {
-		return invalid("Command", "%d strings, at most %d", len(s.Command), maxCommand)
+	if len(s.Command) > protocol.MaxCommand {
+		return invalid("Command", "%d strings, at most %d", len(s.Command), protocol.MaxCommand)
 	}
-	if len(s.Env) > maxEnv {
-		return invalid("Env", "%d strings, at most %d", len(s.Env), maxEnv)
+	if len(s.Env) > protocol.MaxEnv {
+		return invalid("Env", "%d strings, at most %d", len(s.Env), protocol.MaxEnv)
 	}
 	total := len(s.WorkDir)
 	for i, a := range s.Command {
@@ -319,8 +319,8 @@ func (s Spec) validStrings() error {
 		}
 		total += len(a) + 1
 	}
-	if len(s.Command[0]) >= maxPath {
-		return invalid("Command[0]", "%d bytes, at most %d", len(s.Command[0]), maxPath-1)
+	if len(s.Command[0]) >= protocol.MaxPath {
+		return invalid("Command[0]", "%d bytes, at most %d", len(s.Command[0]), protocol.MaxPath-1)
 	}
 	for i, e := range s.Env {
 		if strings.IndexByte(e, 0) >= 0 {
@@ -331,8 +331,8 @@ func (s Spec) validStrings() error {
 		}
 		total += len(e) + 1
 	}
-	if total > maxStrings {
-		return invalid("Command", "Command and Env hold %d bytes, at most %d", total, maxStrings)
+	if total > protocol.MaxStrings {
+		return invalid("Command", "Command and Env hold %d bytes, at most %d", total, protocol.MaxStrings)
 	}
 	return nil
 }
@@ -420,13 +420,13 @@ func validTarget(field, target string, others []Mount) error {
 		return invalid(field, "%d bytes and %d names, at most %d and %d", len(target), strings.Count(target, "/"), maxTarget, maxDepth)
 	}
 	for _, r := range reserved {
-		if within(target, r) {
+		if linux.Within(target, r) {
 			return invalid(field, "%s would shadow %s, which belongs to the sandbox", target, r)
 		}
 	}
 	for j, o := range others {
 		// Nested targets would need a mount point inside another grant.
-		if within(target, o.Target) || within(o.Target, target) {
+		if linux.Within(target, o.Target) || linux.Within(o.Target, target) {
 			return invalid(field, "%s and %s of Mounts[%d] overlap", target, o.Target, j)
 		}
 	}
@@ -435,8 +435,8 @@ func validTarget(field, target string, others []Mount) error {
 
 func cleanAbsolute(field, p string) error {
 	switch {
-	case len(p) >= maxPath:
-		return invalid(field, "%d bytes, at most %d", len(p), maxPath-1)
+	case len(p) >= protocol.MaxPath:
+		return invalid(field, "%d bytes, at most %d", len(p), protocol.MaxPath-1)
 	case strings.ContainsFunc(p, func(r rune) bool { return r < 0x20 || r == 0x7f }):
 		return invalid(field, "%q has a control character", p)
 	case !path.IsAbs(p):
@@ -449,7 +449,16 @@ func cleanAbsolute(field, p string) error {
 	return nil
 }
 
-// within says whether p is dir or below it.
-func within(p, dir string) bool {
-	return p == dir || strings.HasPrefix(p, dir+"/")
+// withinMachine refuses limits that this machine cannot give.
+func (l Limits) withinMachine() error {
+	if l.OpenFiles > 0 {
+		if most := linux.HardLimit(unix.RLIMIT_NOFILE); uint64(l.OpenFiles) > most {
+			return invalid("Limits.OpenFiles", "%d, but this node allows %d: ask for fewer, or raise LimitNOFILE= in its systemd unit", l.OpenFiles, most)
+		}
+	}
+	if l.Watches > 0 && l.Watches > int64(layout.Inotify().MaxWatches) {
+		return invalid("Limits.Watches", "%d, but this node allows %d, a quarter of fs.inotify.max_user_watches: ask for fewer, or raise that and restart the node",
+			l.Watches, layout.Inotify().MaxWatches)
+	}
+	return nil
 }

@@ -2,17 +2,16 @@ package sandbox
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"pgregory.net/rapid"
+	"holdfast/sandbox/internal/protocol"
 )
 
 func TestInvalidSpecs(t *testing.T) {
-	big := strings.Repeat("x", maxStrings)
+	big := strings.Repeat("x", protocol.MaxStrings)
 	many := func(n int, s string) []string { return slices.Repeat([]string{s}, n) }
 	mount := func(source, target string) Spec {
 		return Spec{Mounts: []Mount{{Source: "/ok", Target: "/ok"}, {Source: source, Target: target}}}
@@ -28,13 +27,13 @@ func TestInvalidSpecs(t *testing.T) {
 		{"ID with newline", "ID", Spec{ID: "a\n"}},
 		{"empty program", "Command", Spec{Command: []string{""}}},
 		{"NUL in argument", "Command[1]", Spec{Command: []string{"true", "a\x00b"}}},
-		{"many arguments", "Command", Spec{Command: many(maxCommand+1, "a")}},
+		{"many arguments", "Command", Spec{Command: many(protocol.MaxCommand+1, "a")}},
 		{"huge argument", "Command", Spec{Command: []string{"true", big}}},
-		{"huge program", "Command[0]", Spec{Command: []string{strings.Repeat("x", maxPath)}}},
+		{"huge program", "Command[0]", Spec{Command: []string{strings.Repeat("x", protocol.MaxPath)}}},
 		{"NUL in environment", "Env[0]", Spec{Env: []string{"A=\x00"}}},
 		{"no equals sign", "Env[0]", Spec{Env: []string{"A"}}},
 		{"empty key", "Env[0]", Spec{Env: []string{"=A"}}},
-		{"many variables", "Env", Spec{Env: many(maxEnv+1, "A=B")}},
+		{"many variables", "Env", Spec{Env: many(protocol.MaxEnv+1, "A=B")}},
 		{"huge environment", "Command", Spec{Env: []string{"A=" + big}}},
 		{"relative folder", "WorkDir", Spec{WorkDir: "tmp"}},
 		{"unclean folder", "WorkDir", Spec{WorkDir: "/tmp/../etc"}},
@@ -95,41 +94,4 @@ func TestDefaults(t *testing.T) {
 	if s.Limits != want || s.WorkDir != "/tmp" {
 		t.Errorf("got %+v, %s", s.Limits, s.WorkDir)
 	}
-}
-
-func TestCandidates(t *testing.T) {
-	for _, c := range []struct {
-		program string
-		env     []string
-		want    string
-	}{
-		{"/bin/sh", nil, "/bin/sh"},
-		{"./x", []string{"PATH=/a"}, "./x"},
-		{"sh", nil, "/usr/local/bin/sh /usr/bin/sh /bin/sh"},
-		{"sh", []string{"PATH=/a::rel:/b"}, "/a/sh /b/sh"},
-		{"sh", []string{"PATH="}, "/nonexistent/sh"},
-	} {
-		if got := strings.Join(candidates(c.program, c.env), " "); got != c.want {
-			t.Errorf("%s with %v: %s, want %s", c.program, c.env, got, c.want)
-		}
-	}
-}
-
-// Whatever spec is valid fits into a message, and its strings come out whole.
-func TestEncodeTask(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		text := rapid.StringMatching(`[a-z/= ]{0,40}`)
-		s := Spec{ID: "a", Command: append([]string{"p"}, rapid.SliceOfN(text, 0, 50).Draw(t, "args")...), WorkDir: "/w"}
-		for i, v := range rapid.SliceOfN(text, 0, 50).Draw(t, "env") {
-			s.Env = append(s.Env, fmt.Sprintf("K%d=%s", i, v))
-		}
-		b, err := encodeTask(s, false)
-		if err != nil {
-			t.Fatal(err)
-		}
-		want := slices.Concat([]string{"/w"}, candidates("p", s.Env), s.Command, s.Env)
-		if got := strings.Split(string(b[taskHead:len(b)-1]), "\x00"); !slices.Equal(got, want) {
-			t.Fatalf("got %q, want %q", got, want)
-		}
-	})
 }

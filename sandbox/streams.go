@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 const (
@@ -79,7 +81,7 @@ func (c *cell) carry(out Streams) (streams []*stream) {
 	writers := [2]io.Writer{out.Stdout, out.Stderr}
 	for i, w := range writers {
 		if i == 1 && same(out.Stdout, out.Stderr) {
-			closeFiles([]*os.File{c.outputs[1], c.inputs[1]})
+			linux.CloseFiles([]*os.File{c.outputs[1], c.inputs[1]})
 			break
 		}
 		if w == nil {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/linux"
 )
 
 // A granted path may be on a file system that hangs. Some calls into it cannot be
@@ -66,7 +67,7 @@ func (s *Sandbox) awaitEnd() (gone bool) {
 	if s.containers {
 		defer time.AfterFunc(abortFUSEAfter, s.abortOwnFUSE).Stop()
 	}
-	err := waitGone(s.pidfd)
+	err := linux.WaitGone(s.pidfd)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		s.force(nil)
 		return !s.alive()
@@ -85,7 +86,7 @@ func (s *Sandbox) disposeLater() {
 	r.stuck.Add(1)
 	go func() {
 		defer r.stuck.Add(-1)
-		_ = waitGone(s.pidfd) // dispose reports an error
+		_ = linux.WaitGone(s.pidfd) // dispose reports an error
 		r.mu.Lock()
 		if r.isClosed() {
 			r.mu.Unlock()
@@ -100,14 +101,14 @@ func (s *Sandbox) disposeLater() {
 
 var errStuckCall = errors.New("the sandbox has ended, and a file system that it mounts does not respond")
 
-// awaitCall is awaitThread for calls into the sandbox's files. It gives up on f some time
+// awaitCall is linux.AwaitThread for calls into the sandbox's files. It gives up on f some time
 // after the sandbox has ended, so that f cannot keep the node from stopping.
 func (s *Sandbox) awaitCall(f func() error) error {
 	if !s.granted {
-		return awaitThread(f)
+		return linux.AwaitThread(f)
 	}
 	done := make(chan error, 1)
-	onThread(func() { done <- f() })
+	linux.OnThread(func() { done <- f() })
 	select {
 	case err := <-done:
 		return err
@@ -127,7 +128,7 @@ func (g *Guest) awaitKernel() {
 		stop := context.AfterFunc(g.alive, func() { _ = g.kernel.SetReadDeadline(time.Now().Add(stuckAfter)) })
 		defer stop()
 	}
-	g.stuck = errors.Is(waitGone(g.kernel), os.ErrDeadlineExceeded)
+	g.stuck = errors.Is(linux.WaitGone(g.kernel), os.ErrDeadlineExceeded)
 }
 
 // removeLater removes the cgroups of a stuck guest once its processes are gone.

@@ -11,7 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/mounttable"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // A submount is a file system that the host has mounted below a grant. A sandbox with an account
@@ -30,7 +32,7 @@ var kernelTypes = []string{"devtmpfs", "mqueue", "configfs", "fusectl", "pstore"
 
 // openedMount is a detached mount with its place in the sandbox.
 type openedMount struct {
-	mountTarget
+	protocol.MountTarget
 	file *os.File
 	// source is "" for a placeholder: an empty, read-only directory in the place of a submount.
 	// Without one, a task would write below the mount point, where nobody sees the files.
@@ -48,7 +50,7 @@ type accountTree struct {
 
 // addAccountMounts adds the submounts and the covers of hidden directories to the open grants.
 // It returns all open files, also with an error.
-func (c *cell) addAccountMounts(spec Spec, granted []*os.File, places []mountTarget) (files []*os.File, targets []mountTarget, err error) {
+func (c *cell) addAccountMounts(spec Spec, granted []*os.File, places []protocol.MountTarget) (files []*os.File, targets []protocol.MountTarget, err error) {
 	if spec.Account == nil || len(spec.Mounts) == 0 {
 		return granted, places, nil
 	}
@@ -59,7 +61,7 @@ func (c *cell) addAccountMounts(spec Spec, granted []*os.File, places []mountTar
 	err = tree.complete(spec.Mounts)
 	for _, m := range tree.mounts {
 		files = append(files, m.file)
-		targets = append(targets, m.mountTarget)
+		targets = append(targets, m.MountTarget)
 	}
 	c.mountWarning = tree.warning()
 	return files, targets, err
@@ -94,7 +96,7 @@ func (t *accountTree) addSubmounts(grants []Mount, i int) error {
 		m := grants[i]
 		m.Target += strings.TrimPrefix(sub.Point, m.Source)
 		m.Source = sub.Point
-		if innermost(grants, m.Target) != i || withinAny(m.Source, pruned) {
+		if innermost(grants, m.Target) != i || linux.WithinAny(m.Source, pruned) {
 			continue
 		}
 		descend, err := t.addSubmount(m, sub.Type)
@@ -161,7 +163,7 @@ func (t *accountTree) openSubmount(m Mount, fsType string) (refusal string, _ er
 	case err != nil:
 		return fmt.Sprintf("this %.32s mount cannot be granted", fsType), nil
 	}
-	place := mountTarget{Target: m.Target, Dir: dir, Nested: true} // the grant's Landlock rule covers it
+	place := protocol.MountTarget{Target: m.Target, Dir: dir, Nested: true} // the grant's Landlock rule covers it
 	t.mounts = append(t.mounts, openedMount{place, os.NewFile(uintptr(fd), m.Source), m.Source})
 	return "", nil
 }
@@ -169,7 +171,7 @@ func (t *accountTree) openSubmount(m Mount, fsType string) (refusal string, _ er
 // showing returns the mount that shows a path of the sandbox. Its file is nil if there is none.
 func (t *accountTree) showing(target string) (found openedMount) {
 	for _, m := range t.mounts {
-		if within(target, m.Target) && len(m.Target) > len(found.Target) {
+		if linux.Within(target, m.Target) && len(m.Target) > len(found.Target) {
 			found = m
 		}
 	}
@@ -197,11 +199,11 @@ func (t *accountTree) findDirectory(target string) error {
 }
 
 func (t *accountTree) addPlaceholder(target string) error {
-	empty, err := newMount("tmpfs", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, [][2]string{{"mode", "0755"}})
+	empty, err := linux.NewMount("tmpfs", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, [][2]string{{"mode", "0755"}})
 	if err != nil {
 		return err
 	}
-	t.mounts = append(t.mounts, openedMount{mountTarget: mountTarget{Target: target, Dir: true, Nested: true}, file: empty})
+	t.mounts = append(t.mounts, openedMount{MountTarget: protocol.MountTarget{Target: target, Dir: true, Nested: true}, file: empty})
 	return nil
 }
 
@@ -265,7 +267,3 @@ func (t *accountTree) warning() string {
 // MountWarning names the file systems below its mounts that a sandbox with an account lacks,
 // or is "". The sandbox's own Result has it too, but not that of a further command.
 func (s *Sandbox) MountWarning() string { return s.mountWarning }
-
-func withinAny(name string, dirs []string) bool {
-	return slices.ContainsFunc(dirs, func(dir string) bool { return within(name, dir) })
-}

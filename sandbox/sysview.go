@@ -14,6 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/sysfiles"
 )
 
@@ -22,13 +24,6 @@ import (
 
 // viewsDir is a directory of the launcher's root that no sandbox sees whole.
 const viewsDir = "views"
-
-// cgroupDir lies within the view.
-const cgroupDir = sysfiles.LimitsDir + "/cgroup"
-
-// bootIDPath is covered by bootIDFile, which each sandbox gets anew. The host's would tell
-// two tasks that they share a machine.
-const bootIDPath, bootIDFile = "/proc/sys/kernel/random/boot_id", ".boot_id"
 
 // maxIdleViews is more than the ends of attempts run ahead of the starts of others.
 const maxIdleViews = 256
@@ -43,8 +38,8 @@ type sysView struct {
 
 // sysViews are those of one launcher.
 type sysViews struct {
-	root  *os.Root // the launcher's, writable
-	owner userIDs  // the launcher's IDs on the host
+	root  *os.Root      // the launcher's, writable
+	owner linux.UserIDs // the launcher's IDs on the host
 	cpus  sysfiles.CPUs
 
 	mu      sync.Mutex // leaf
@@ -52,16 +47,7 @@ type sysViews struct {
 	idle    []*sysView
 }
 
-// sysDir makes the empty /sys, which openSysViews fills.
-func sysDir(b *base) error {
-	if err := os.Mkdir(b.at+"/sys", 0o755); err != nil {
-		return err
-	}
-	b.dirs = append(b.dirs, "/sys")
-	return selfBind(b.at + "/sys")
-}
-
-func openSysViews(base *os.File, owner userIDs) (*sysViews, error) {
+func openSysViews(base *os.File, owner linux.UserIDs) (*sysViews, error) {
 	cpus, err := sysfiles.HostCPUs()
 	if err != nil {
 		return nil, err
@@ -70,7 +56,7 @@ func openSysViews(base *os.File, owner userIDs) (*sysViews, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := asLauncher(owner, func() error { return writeUsualSys(root, cpus) }); err != nil {
+	if err := linux.AsUser(owner, func() error { return writeUsualSys(root, cpus) }); err != nil {
 		root.Close()
 		return nil, fmt.Errorf("write the sandboxes' /sys: %w", err)
 	}
@@ -80,7 +66,7 @@ func openSysViews(base *os.File, owner userIDs) (*sysViews, error) {
 // writeUsualSys writes what the /sys of every sandbox has.
 func writeUsualSys(root *os.Root, cpus sysfiles.CPUs) error {
 	return cmp.Or(
-		writeFiles(root, sysfiles.CPUDir[1:], cpus.Topology()),
+		linux.WriteFiles(root, sysfiles.CPUDir[1:], cpus.Topology()),
 		root.Mkdir(sysfiles.LimitsDir[1:], 0o755),
 		root.Symlink(path.Join(sysfiles.LimitsDir, sysfiles.Online), sysfiles.CPUDir[1:]+"/online"),
 		writeLoopback(root),
@@ -88,18 +74,7 @@ func writeUsualSys(root *os.Root, cpus sysfiles.CPUs) error {
 }
 
 func writeLoopback(root *os.Root) error {
-	return writeFiles(root, sysfiles.LoopbackDir[1:], sysfiles.Loopback())
-}
-
-// writeFiles creates files, and their parents, below a directory.
-func writeFiles(root *os.Root, dir string, files map[string]string) error {
-	for name, text := range files {
-		name = path.Join(dir, name)
-		if err := cmp.Or(root.MkdirAll(path.Dir(name), 0o755), root.WriteFile(name, []byte(text), 0o444)); err != nil {
-			return err
-		}
-	}
-	return nil
+	return linux.WriteFiles(root, sysfiles.LoopbackDir[1:], sysfiles.Loopback())
 }
 
 func (l Limits) shown() sysfiles.Limits {
@@ -117,7 +92,7 @@ func (vs *sysViews) take(lim Limits) (*sysView, error) {
 	}
 	vs.created++
 	v := &sysView{dir: path.Join(viewsDir, strconv.Itoa(vs.created)), cpuMillis: lim.CPUQuotaMillis(), files: vs.cpus.Show(lim.CPUQuotaMillis())}
-	if err := asLauncher(vs.owner, func() error { return vs.create(v) }); err != nil {
+	if err := linux.AsUser(vs.owner, func() error { return vs.create(v) }); err != nil {
 		_ = vs.root.RemoveAll(v.dir) // it goes with the launcher at the latest
 		return nil, fmt.Errorf("write the sandbox's /sys: %w", err)
 	}
@@ -127,15 +102,15 @@ func (vs *sysViews) take(lim Limits) (*sysView, error) {
 // create writes a view's files, and the mount points for any machine's cgroups.
 func (vs *sysViews) create(v *sysView) error {
 	for _, name := range append([]string{cgroup.Unified}, cgroup.Required...) {
-		if err := vs.root.MkdirAll(path.Join(v.dir, path.Base(cgroupDir), name), 0o755); err != nil {
+		if err := vs.root.MkdirAll(path.Join(v.dir, path.Base(layout.CgroupDir), name), 0o755); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(writeFiles(vs.root, v.dir, v.files), vs.newBootID(v))
+	return cmp.Or(linux.WriteFiles(vs.root, v.dir, v.files), vs.newBootID(v))
 }
 
 func (vs *sysViews) newBootID(v *sysView) error {
-	return vs.root.WriteFile(path.Join(v.dir, bootIDFile), []byte(randomUUID()+"\n"), 0o444)
+	return vs.root.WriteFile(path.Join(v.dir, layout.BootIDFile), []byte(randomUUID()+"\n"), 0o444)
 }
 
 func randomUUID() string {
@@ -181,23 +156,6 @@ func (vs *sysViews) release(v *sysView, reusable bool) {
 	_ = vs.root.RemoveAll(v.dir) // it goes with the launcher at the latest
 }
 
-// openView must come while the launcher's root is in sight.
-func (s *script) openView(dir string) {
-	s.do("open the view of the limits", unix.SYS_OPEN_TREE, unix.AT_FDCWD, "/"+dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC).into(rView)
-}
-
-func (s *script) attachView() {
-	s.do("attach the view of the limits", unix.SYS_MOVE_MOUNT, rView, "", unix.AT_FDCWD, sysfiles.LimitsDir, unix.MOVE_MOUNT_F_EMPTY_PATH)
-}
-
-func (s *script) coverCPUInfo() {
-	s.mount("cover /proc/cpuinfo", sysfiles.LimitsDir+"/"+sysfiles.CPUInfo, "/proc/cpuinfo", "", unix.MS_BIND, "")
-}
-
-func (s *script) coverBootID() {
-	s.mount("cover the boot ID", sysfiles.LimitsDir+"/"+bootIDFile, bootIDPath, "", unix.MS_BIND, "")
-}
-
 // openCgroupView returns read-only mounts of a group's own directories, and where each belongs.
 // Nothing above or beside the group can be reached through them.
 func openCgroupView(group *cgroup.Group) (mounts []*os.File, points []string, err error) {
@@ -206,18 +164,12 @@ func openCgroupView(group *cgroup.Group) (mounts []*os.File, points []string, er
 		fd, err := unix.OpenTree(unix.AT_FDCWD, view[name], unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 		if err == nil {
 			mounts = append(mounts, os.NewFile(uintptr(fd), view[name]))
-			err = unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: roFlags | unix.MOUNT_ATTR_NOEXEC, Propagation: unix.MS_PRIVATE})
+			err = unix.MountSetattr(fd, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: linux.ReadOnlyAttrs | unix.MOUNT_ATTR_NOEXEC, Propagation: unix.MS_PRIVATE})
 		}
 		if err != nil {
 			return mounts, nil, fmt.Errorf("show the sandbox its cgroup %s: %w", view[name], err)
 		}
-		points = append(points, path.Join(cgroupDir, name))
+		points = append(points, path.Join(layout.CgroupDir, name))
 	}
 	return mounts, points, nil
-}
-
-func (s *script) attachCgroupView(points []string, mounts []int) {
-	for i, point := range points {
-		s.do("attach "+point, unix.SYS_MOVE_MOUNT, mounts[i], "", unix.AT_FDCWD, point, unix.MOVE_MOUNT_F_EMPTY_PATH)
-	}
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/linux"
 )
 
 // showLimits works on either version of cgroups, and ends within a command substitution.
@@ -103,9 +105,9 @@ func TestPinningHasNoEffect(t *testing.T) {
 func TestEachSandboxHasItsOwnBootID(t *testing.T) {
 	inParallel(t)
 	both(t, func(t *testing.T, r *Runtime) {
-		seen := map[string]bool{readText(bootIDPath): true}
+		seen := map[string]bool{linux.ReadText(layout.BootIDPath): true}
 		for range 5 { // later ones get the views of the first
-			s, out, _ := start(t, r, shell(`f=`+bootIDPath+`; (chmod u+w $f; echo >$f) 2>/dev/null; cat $f $f | uniq`))
+			s, out, _ := start(t, r, shell(`f=`+layout.BootIDPath+`; (chmod u+w $f; echo >$f) 2>/dev/null; cat $f $f | uniq`))
 			s.Wait()
 			<-s.gone
 			id := out.String()

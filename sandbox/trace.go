@@ -13,6 +13,9 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // FailedPath is an absolute path that a program could not open or look up.
@@ -62,7 +65,7 @@ type tracer struct {
 func (t *tracer) follow(pid int) error {
 	const options = unix.PTRACE_O_TRACESYSGOOD | unix.PTRACE_O_TRACEFORK | unix.PTRACE_O_TRACEVFORK | unix.PTRACE_O_TRACECLONE | unix.PTRACE_O_EXITKILL
 	seized := make(chan error)
-	onThread(func() {
+	linux.OnThread(func() {
 		defer close(t.done)
 		var err error
 		if _, _, errno := unix.Syscall6(unix.SYS_PTRACE, unix.PTRACE_SEIZE, uintptr(pid), 0, options, 0, 0); errno != 0 {
@@ -142,7 +145,7 @@ var pathSecondCalls = []int64{
 // readString returns "" for one that is too long, or cannot be read.
 func readString(thread int, address uintptr) string {
 	var text []byte
-	for word := make([]byte, 8); len(text) < maxPath; text = append(text, word...) {
+	for word := make([]byte, 8); len(text) < protocol.MaxPath; text = append(text, word...) {
 		n, err := unix.PtracePeekData(thread, address+uintptr(len(text)), word)
 		if end := bytes.IndexByte(word[:n], 0); end >= 0 {
 			return string(append(text, word[:end]...))

@@ -10,19 +10,17 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/loopfs"
+	"holdfast/sandbox/internal/prover"
 )
 
 // AbilityDisk is the ability of a machine that can create volumes on disk.
 const AbilityDisk = "disk"
 
 const (
-	// trialBytes is about the smallest file system that mkfs.ext4 makes with blocks of 4 KiB.
-	trialBytes = 4 << 20
 	// trialPattern names the directory with the trial's layer.
 	trialPattern = ".holdfast-trial-*"
-	// trialFile is in that layer. The prover replaces its content with trialText.
-	trialFile = "/trial/file"
-	trialText = "written"
 
 	remedyDisk     = "install e2fsprogs; a container also needs loop devices; the data directory must be writable, on a local file system"
 	remedyWritable = "keep the data directory on ext4, XFS or Btrfs, and run Linux 5.19 or newer, or a kernel that has overlayfs on ID-mapped layers"
@@ -42,7 +40,7 @@ type volumeTrial struct {
 // TryStart runs a sandbox that does nothing. Unlike Prove, it is cheap, and its failure
 // does not stop later sandboxes.
 func (r *Runtime) TryStart(ctx context.Context) error {
-	spec, err := proverSpec(challenge{Task: "nothing"}, Limits{})
+	spec, err := proverSpec(prover.Challenge{Task: "nothing"}, Limits{})
 	if err != nil {
 		return err
 	}
@@ -74,7 +72,7 @@ func (r *Runtime) TryVolumes(ctx context.Context, dir string) (missing []Ability
 
 func (r *Runtime) tryVolumes(ctx context.Context, dir string) volumeTrial {
 	t := volumeTrial{dir: dir}
-	volume, err := NewDiskVolume(ctx, "", dir, trialBytes)
+	volume, err := NewDiskVolume(ctx, "", dir, loopfs.TrialBytes)
 	if err != nil {
 		t.disk = err
 		t.writable = errors.New("it needs the feature " + AbilityDisk)
@@ -97,23 +95,23 @@ func (r *Runtime) tryOverlay(ctx context.Context, dir string, volume *Volume) er
 		return err
 	}
 	defer os.RemoveAll(layer)
-	if err := os.Mkdir(layer+filepath.Dir(trialFile), 0o700); err != nil {
+	if err := os.Mkdir(layer+filepath.Dir(prover.TrialFile), 0o700); err != nil {
 		return err
 	}
-	if err := os.WriteFile(layer+trialFile, nil, 0o600); err != nil {
+	if err := os.WriteFile(layer+prover.TrialFile, nil, 0o600); err != nil {
 		return err
 	}
-	spec, err := proverSpec(challenge{Task: proveWrite}, Limits{})
+	spec, err := proverSpec(prover.Challenge{Task: prover.TaskWrite}, Limits{})
 	if err != nil {
 		return err
 	}
-	spec.Overlay = &Overlay{Volume: volume, Layers: []string{layer}, Dirs: []string{filepath.Dir(trialFile)}}
+	spec.Overlay = &Overlay{Volume: volume, Layers: []string{layer}, Dirs: []string{filepath.Dir(prover.TrialFile)}}
 	s, err := r.Start(ctx, spec, Streams{})
 	if err != nil {
 		return err
 	}
 	res := s.Wait()
-	if written, _ := volume.Upper().ReadFile(trialFile[1:]); string(written) != trialText {
+	if written, _ := volume.Upper().ReadFile(prover.TrialFile[1:]); string(written) != prover.TrialText {
 		return fmt.Errorf("a sandbox could not change a file of a layer: it ended by %s, code %d (%s)", res.Reason, res.ExitCode, res.Message)
 	}
 	return nil

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 func triedAbilities(t *testing.T, host hostFacts, dir string) (disk, writable Ability) {
@@ -57,10 +59,10 @@ func TestVolumesAreTried(t *testing.T) {
 		}
 	})
 	t.Run("a full disk takes no ability away", func(t *testing.T) {
-		mount, err := newMount("tmpfs", unix.MOUNT_ATTR_NODEV, [][2]string{{"size", "64k"}})
+		mount, err := linux.NewMount("tmpfs", unix.MOUNT_ATTR_NODEV, [][2]string{{"size", "64k"}})
 		mustDo(t, err)
 		defer mount.Close()
-		if disk, writable := triedAbilities(t, readHostFacts(), procPath(mount)); !disk.Enforced || !writable.Enforced || !strings.Contains(disk.Detail, "no space") {
+		if disk, writable := triedAbilities(t, readHostFacts(), linux.ProcPath(mount)); !disk.Enforced || !writable.Enforced || !strings.Contains(disk.Detail, "no space") {
 			t.Errorf("%+v, %+v", disk, writable)
 		}
 	})

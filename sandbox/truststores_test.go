@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/linux"
 )
 
 func TestImageLinksToTheCAsAndKeepsItsOwn(t *testing.T) {
 	const temurin, old, own = "opt/java/openjdk/lib/security", "usr/lib/jvm/java-8/jre/lib/security", "opt/own/lib/security"
-	err := withRoot(t.TempDir(), func(root *os.Root) error {
+	err := linux.WithRoot(t.TempDir(), func(root *os.Root) error {
 		err := errors.Join(root.MkdirAll(temurin, 0o755), root.MkdirAll(old, 0o755), root.MkdirAll(own, 0o755), root.Symlink("mine", own+"/jssecacerts"))
 		if err := errors.Join(err, PrepareGuest(root)); err != nil {
 			return err
@@ -37,7 +38,7 @@ func TestLinksToAbsentCAsCanBeCopied(t *testing.T) {
 	suite.NeedPrograms(t, "/bin/busybox")
 	const security = "/opt/java/openjdk/lib/security"
 	image := t.TempDir()
-	err := withRoot(image, func(root *os.Root) error {
+	err := linux.WithRoot(image, func(root *os.Root) error {
 		err := errors.Join(root.Chmod(".", 0o755), root.MkdirAll(security[1:], 0o755), root.Mkdir("etc", 0o755))
 		return errors.Join(err, exec.Command("cp", "/bin/busybox", image).Run(), PrepareRootFS(root))
 	})

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
-	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/loopfs"
 )
 
 // Volume is a writable file system of a fixed size for one sandbox at a time. The
@@ -67,10 +67,10 @@ func NewDiskVolume(ctx context.Context, target, dir string, size int64) (*Volume
 	if err != nil {
 		return nil, fmt.Errorf("reserve %d MiB: %w", size>>20, err)
 	}
-	if err := (format{size: size}).writeTo(ctx, image, dir); err != nil {
+	if err := (loopfs.Format{Size: size}).Write(ctx, image, dir); err != nil {
 		return nil, err
 	}
-	mount, err := mountImage(image)
+	mount, err := loopfs.MountImage(image)
 	if err != nil {
 		return nil, err
 	}
@@ -82,10 +82,10 @@ func NewDiskVolume(ctx context.Context, target, dir string, size int64) (*Volume
 // A smaller volume grows to size, and a larger one stays as it is. While the file
 // is still mounted, for example by a sandbox that is dying, OpenVolume waits.
 func OpenVolume(ctx context.Context, file string, size int64) (*Volume, error) {
-	size -= size % blockSize
+	size -= size % loopfs.BlockSize
 	image, err := os.OpenFile(file, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = createImage(ctx, file, size); err == nil {
+		if err = loopfs.CreateImage(ctx, file, size); err == nil {
 			image, err = os.OpenFile(file, os.O_RDWR, 0)
 		}
 	}
@@ -97,54 +97,19 @@ func OpenVolume(ctx context.Context, file string, size int64) (*Volume, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := lockImage(ctx, image); err != nil {
+	if err := loopfs.LockImage(ctx, image); err != nil {
 		return nil, fmt.Errorf("%s is still in use: %w", file, err)
 	}
-	if err := growImage(ctx, image, size); err != nil {
+	if err := loopfs.GrowImage(ctx, image, size); err != nil {
 		return nil, fmt.Errorf("grow the volume to %d MiB: %w", size>>20, err)
 	}
-	mount, err := mountImage(image, [2]string{"discard"}) // deleted files give their space back to the host
+	mount, err := loopfs.MountImage(image, [2]string{"discard"}) // deleted files give their space back to the host
 	if err != nil {
 		return nil, err
 	}
 	v, err := (&Volume{mount: mount, onDisk: true, persistent: true, image: info}).open()
-	return v, asDamage(err)
+	return v, loopfs.AsDamage(err)
 }
-
-// createImage gives the file its name only when it is complete.
-func createImage(ctx context.Context, file string, size int64) error {
-	dir := filepath.Dir(file)
-	image, err := os.OpenFile(dir, os.O_RDWR|unix.O_TMPFILE, 0o600)
-	if err != nil {
-		return err
-	}
-	defer image.Close()
-	if err := cmp.Or(image.Truncate(size), format{size, true}.writeTo(ctx, image, dir)); err != nil {
-		return err
-	}
-	if err := unix.Linkat(unix.AT_FDCWD, procPath(image), unix.AT_FDCWD, file, unix.AT_SYMLINK_FOLLOW); err != nil && !errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("create %s: %w", file, err)
-	}
-	return nil
-}
-
-// lockImage prevents a second mount, which would corrupt the file system. The loop
-// device keeps the open file, and so the lock, until the last mount is gone.
-func lockImage(ctx context.Context, image *os.File) error {
-	const timeout = 30 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for {
-		if err := unix.Flock(int(image.Fd()), unix.LOCK_EX|unix.LOCK_NB); !errors.Is(err, unix.EWOULDBLOCK) {
-			return err
-		}
-		if !pause(ctx, 5*time.Millisecond) {
-			return ctx.Err()
-		}
-	}
-}
-
-func procPath(f *os.File) string { return "/proc/self/fd/" + strconv.Itoa(int(f.Fd())) }
 
 func (v *Volume) open() (_ *Volume, err error) {
 	defer func() {
@@ -152,7 +117,7 @@ func (v *Volume) open() (_ *Volume, err error) {
 			v.release()
 		}
 	}()
-	if v.top, err = os.OpenRoot(procPath(v.mount)); err != nil {
+	if v.top, err = os.OpenRoot(linux.ProcPath(v.mount)); err != nil {
 		return nil, err
 	}
 	if v.dir, err = v.top.Open("."); err != nil {
@@ -223,7 +188,7 @@ func (v *Volume) release() (err error) {
 			err = errors.Join(err, root.Close())
 		}
 	}
-	closeFiles([]*os.File{v.dir, v.mount})
+	linux.CloseFiles([]*os.File{v.dir, v.mount})
 	return err
 }
 
@@ -250,7 +215,7 @@ func (s Spec) validVolume() error {
 	if s.Volume == nil {
 		return nil
 	}
-	if x := s.Scratch; x != nil && (within(x.Target, s.Volume.target) || within(s.Volume.target, x.Target)) {
+	if x := s.Scratch; x != nil && (linux.Within(x.Target, s.Volume.target) || linux.Within(s.Volume.target, x.Target)) {
 		return invalid("Scratch.Target", "%s and the volume at %s overlap", x.Target, s.Volume.target)
 	}
 	return validTarget("Volume", s.Volume.target, s.Mounts)

@@ -3,6 +3,8 @@ package sandbox
 import (
 	"cmp"
 	"os"
+
+	"holdfast/sandbox/internal/protocol"
 )
 
 // AnnexDir is where a sandbox sees the annex of its Spec.Volume.
@@ -25,12 +27,12 @@ func (v *Volume) Annex() (*os.Root, error) {
 }
 
 // addAnnex has mount add a volume's annex, if it has one, to a sandbox. dir is where the volume is attached.
-func (s *stage) addAnnex(v *Volume, dir string, mount func(dir string, m mountTarget) error) error {
+func (s *stage) addAnnex(v *Volume, dir string, mount func(dir string, m protocol.MountTarget) error) error {
 	if v.annex == nil {
 		return nil
 	}
 	if err := v.handOver(volumeAnnex, s.user); err != nil {
 		return err
 	}
-	return mount(dir+"/"+volumeAnnex, mountTarget{Target: AnnexDir, Dir: true, Writable: true})
+	return mount(dir+"/"+volumeAnnex, protocol.MountTarget{Target: AnnexDir, Dir: true, Writable: true})
 }

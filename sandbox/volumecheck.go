@@ -7,19 +7,11 @@ import (
 	"os"
 	"os/exec"
 
-	"golang.org/x/sys/unix"
+	"holdfast/sandbox/internal/loopfs"
 )
 
 // ErrDamagedVolume is wrapped by errors that mean that a volume's file system is corrupt.
-var ErrDamagedVolume = errors.New("the volume is damaged")
-
-// asDamage marks the errors with which ext4 reports corruption.
-func asDamage(err error) error {
-	if errors.Is(err, unix.EUCLEAN) || errors.Is(err, unix.EBADMSG) {
-		return fmt.Errorf("%w: %w", ErrDamagedVolume, err)
-	}
-	return err
-}
+var ErrDamagedVolume = loopfs.ErrDamaged
 
 // CheckVolume checks the file system of a volume that is not open, and repairs nothing.
 // It cannot see damage to the content of files.
@@ -29,14 +21,14 @@ func CheckVolume(ctx context.Context, file string) error {
 		return err
 	}
 	defer image.Close()
-	if err := lockImage(ctx, image); err != nil {
+	if err := loopfs.LockImage(ctx, image); err != nil {
 		return fmt.Errorf("%s is still in use: %w", file, err)
 	}
-	check := func() error { return e2fsprogs(ctx, "e2fsck", image, "-fn", passedImage) }
+	check := func() error { return loopfs.E2fsprogs(ctx, "e2fsck", image, "-fn", loopfs.PassedImage) }
 	err = check()
 	if err != nil && ctx.Err() == nil {
 		// A volume that was not unmounted is consistent only once its journal has been replayed.
-		if mount, mountErr := mountImage(image); mountErr == nil {
+		if mount, mountErr := loopfs.MountImage(image); mountErr == nil {
 			mount.Close()
 			err = check()
 		}

@@ -6,13 +6,15 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // Fill takes all but leave bytes of the free space of a volume on disk, until the
 // returned file is closed, which must precede Close. That takes next to nothing of the
 // host's disk, and a crash undoes it. Files can still be read and deleted.
 func (v *Volume) Fill(leave int64) (*os.File, error) {
-	filler, err := os.OpenFile(procPath(v.dir), os.O_RDWR|unix.O_TMPFILE, 0o600)
+	filler, err := os.OpenFile(linux.ProcPath(v.dir), os.O_RDWR|unix.O_TMPFILE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("fill the volume: %w", err)
 	}

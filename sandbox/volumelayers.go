@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // volumeFilesWorkDir is overlayfs's own directory for Spec.VolumeLayers. A writable root
@@ -26,7 +28,7 @@ func (s *stage) addVolumeLayers(v *Volume, dir string, layers []string, mapping 
 	lower := make([]string, len(layers))
 	for i, layer := range layers {
 		var err error
-		if lower[i], err = s.attachMapped(layer, roFlags, mapping); err != nil {
+		if lower[i], err = s.attachMapped(layer, linux.ReadOnlyAttrs, mapping); err != nil {
 			return "", err
 		}
 	}
@@ -34,7 +36,7 @@ func (s *stage) addVolumeLayers(v *Volume, dir string, layers []string, mapping 
 		return "", err
 	}
 	// With metacopy, renaming a file or changing its mode does not copy its content.
-	mount, err := newMount("overlay", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, [][2]string{
+	mount, err := linux.NewMount("overlay", unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV, [][2]string{
 		{"lowerdir", strings.Join(lower, ":")}, {"upperdir", dir + "/" + volumeFiles}, {"workdir", dir + "/" + volumeFilesWorkDir},
 		{"redirect_dir", "on"}, {"index", "off"}, {"metacopy", "on"},
 	})

@@ -9,10 +9,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"holdfast/chaos/suite"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/prover"
 )
 
 // On the host itself the checks that may run there find a way out: none of them
@@ -27,21 +27,19 @@ func TestWallsFailOnTheHost(t *testing.T) {
 	defer closeHost()
 	// Signal 0 reaches and does nothing; all else here only looks.
 	harmless := []string{"identity", "namespaces", "host_files", "host_processes", "signals", "network", "read_only_root"}
-	for _, w := range walls {
-		if !slices.Contains(harmless, w.name) {
+	for _, w := range prover.Checks {
+		if !slices.Contains(harmless, w.Name) {
 			continue
 		}
-		p := prover{challenge: c, finding: finding{Name: w.name}}
-		w.try(&p)
-		p.finish()
+		p := w.Run(c)
 		if len(p.Could) == 0 || p.Tries == 0 {
-			t.Errorf("%s holds on the host", w.name)
+			t.Errorf("%s holds on the host", w.Name)
 		}
-		if w.name != "network" {
+		if w.Name != "network" {
 			continue
 		}
 		want := []string{c.Dial[0][1], c.Dial[1][1]}
-		if routes := strings.Split(strings.TrimSpace(readText("/proc/net/route")), "\n"); len(routes) > 1 && !strings.HasPrefix(routes[1], "lo\t") {
+		if routes := strings.Split(strings.TrimSpace(linux.ReadText("/proc/net/route")), "\n"); len(routes) > 1 && !strings.HasPrefix(routes[1], "lo\t") {
 			want = append(want, "a route through")
 		}
 		for _, target := range want {
@@ -49,33 +47,6 @@ func TestWallsFailOnTheHost(t *testing.T) {
 				t.Errorf("%s was not reached: %v", target, p.Could)
 			}
 		}
-	}
-}
-
-func TestOnlyADeviceThatIsUpCountsAsANetwork(t *testing.T) {
-	suite.Mark(t, suite.CgroupV2)
-	needRoot(t)
-	err := awaitThread(func() error {
-		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			return err
-		}
-		pair := netlink.NewVeth(netlink.LinkAttrs{Name: "near"})
-		pair.PeerName = "far"
-		if err := netlink.LinkAdd(pair); err != nil {
-			return err
-		}
-		idle, _ := interfaces()
-		if err := netlink.LinkSetUp(pair); err != nil {
-			return err
-		}
-		up, err := interfaces()
-		if !slices.Equal(idle, []string{"lo"}) || !slices.Equal(up, []string{"lo", "near"}) {
-			t.Errorf("listed %v while both are down, and %v once one is up", idle, up)
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 
@@ -101,24 +72,10 @@ func init() { probes["wall"] = probeWall }
 
 // probeWall tries one wall and prints what it could do.
 func probeWall(args []string) {
-	for _, w := range walls {
-		if w.name == args[0] {
-			var p prover
-			w.try(&p)
-			p.finish()
-			fmt.Println(strings.Join(p.Could, "\n"))
+	for _, w := range prover.Checks {
+		if w.Name == args[0] {
+			fmt.Println(strings.Join(w.Run(prover.Challenge{}).Could, "\n"))
 		}
-	}
-}
-
-func TestFindingsAreBounded(t *testing.T) {
-	var p prover
-	for range 100 {
-		p.tried(true, "%s", strings.Repeat("x", 1000))
-	}
-	p.finish()
-	if len(p.Could) != maxFound+1 || p.Could[maxFound] != "and 94 more" || len(p.Could[0]) != maxFoundText || p.Tries != 100 {
-		t.Errorf("%d findings, %q", len(p.Could), p.Could)
 	}
 }
 

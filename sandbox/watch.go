@@ -14,6 +14,8 @@ import (
 
 	"holdfast/sandbox/cgroup"
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // arm starts the clocks and the goroutines of a sandbox that runs.
@@ -38,7 +40,7 @@ func (s *Sandbox) arm(ctx context.Context) {
 func (s *Sandbox) watch() {
 	last, err := s.reports()
 	var unfinished string
-	if err == nil && last.Kind == reportExited && last.Step != leftNothing {
+	if err == nil && last.Kind == protocol.ReportExited && last.Step != protocol.LeftNothing {
 		unfinished = s.awaitLateOutput()
 		s.endRemaining()
 	}
@@ -49,7 +51,7 @@ func (s *Sandbox) watch() {
 	// Otherwise the kernel kills whatever the command left, and the pidfd
 	// is readable when all of it is gone.
 	gone := true
-	if alone := err == nil && last.Kind == reportExited && last.Step == leftNothing; !alone {
+	if alone := err == nil && last.Kind == protocol.ReportExited && last.Step == protocol.LeftNothing; !alone {
 		s.releaseCPU()
 		late := time.AfterFunc(slowEnd, s.tellSlowEnd)
 		gone = s.awaitEnd()
@@ -79,7 +81,7 @@ func (s *Sandbox) watch() {
 			s.result.NotEnforced = append(s.result.NotEnforced, "cpu_time")
 		}
 	}
-	for _, refusal := range s.broker.refusals() {
+	for _, refusal := range s.broker.Refusals() {
 		s.result.Message = join(s.result.Message, refusal)
 	}
 	s.result.Message = join(s.result.Message, cut)
@@ -88,7 +90,7 @@ func (s *Sandbox) watch() {
 	s.result.Weaker = s.missingLayers()
 	s.result.Usage = s.gauge.usage(use, last.MaxRSS<<10)
 	s.result.Usage.Wall = wall
-	if last.Kind == reportExited { // what the machine's cgroups do not count
+	if last.Kind == protocol.ReportExited { // what the machine's cgroups do not count
 		if use.CPU == 0 {
 			s.result.Usage.CPU = time.Duration(last.User+last.System) * time.Microsecond
 		}
@@ -173,9 +175,9 @@ func watchCPU(limits Limits, usage func() (time.Duration, bool), kill func(EndRe
 }
 
 // reports reads until the command's end, and returns the last report.
-func (s *Sandbox) reports() (report, error) {
+func (s *Sandbox) reports() (protocol.Report, error) {
 	for {
-		rep, fd, err := receive(s.conn)
+		rep, fd, err := protocol.Receive(s.conn)
 		if errors.Is(err, unix.ECONNRESET) {
 			continue // the init left an exec request unread, but may have reported
 		}
@@ -183,15 +185,15 @@ func (s *Sandbox) reports() (report, error) {
 			if fd >= 0 {
 				unix.Close(fd)
 			}
-			if !errors.Is(err, errInitGone) {
-				_ = signalFD(s.pidfd, unix.SIGKILL, 0)
+			if !errors.Is(err, protocol.ErrInitGone) {
+				_ = linux.SignalFD(s.pidfd, unix.SIGKILL, 0)
 			}
 			return rep, err
 		}
 		if fd >= 0 {
 			unix.Close(fd)
 		}
-		if rep.Kind == reportExited || rep.Kind == reportExecFailed {
+		if rep.Kind == protocol.ReportExited || rep.Kind == protocol.ReportExecFailed {
 			s.mu.Lock()
 			s.ended = true
 			s.mu.Unlock()
@@ -201,13 +203,13 @@ func (s *Sandbox) reports() (report, error) {
 }
 
 // judge says why the attempt ended.
-func (s *Sandbox) judge(last report, err error, why EndReason, use cgroup.Usage) Result {
+func (s *Sandbox) judge(last protocol.Report, err error, why EndReason, use cgroup.Usage) Result {
 	res := Result{ExitCode: -1}
 	status := syscall.WaitStatus(last.Status)
 	switch {
-	case err == nil && last.Kind == reportExecFailed:
+	case err == nil && last.Kind == protocol.ReportExecFailed:
 		res.Reason = EndStartFailed
-		res.Message = startFailure(last)
+		res.Message = protocol.StartFailure(last)
 		if why != "" {
 			res.Reason = why
 		}
@@ -262,14 +264,14 @@ func (s *Sandbox) noteFull() (leastFreeBytes int64) {
 		return leastFreeBytes
 	}
 	if s.procRoot == "" {
-		s.procRoot = fmt.Sprintf("/proc/%d/root", pidOf(s.pidfd))
+		s.procRoot = fmt.Sprintf("/proc/%d/root", linux.PIDOf(s.pidfd))
 	}
 	root, err := unix.Open(s.procRoot, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return leastFreeBytes
 	}
 	defer unix.Close(root)
-	if signalFD(s.pidfd, 0, 0) != nil { // the ID may be another process's by now
+	if linux.SignalFD(s.pidfd, 0, 0) != nil { // the ID may be another process's by now
 		return leastFreeBytes
 	}
 	isFull := func(name string) bool {
@@ -297,29 +299,6 @@ func (s *Sandbox) noteFull() (leastFreeBytes int64) {
 
 // resolveCached is RESOLVE_CACHED of openat2(2).
 const resolveCached = 0x20
-
-func startFailure(r report) string {
-	e := unix.Errno(r.Errno)
-	switch r.Step {
-	case stageWorkDir:
-		return fmt.Sprintf("enter the working directory: %v", e)
-	case stageExec:
-		switch e {
-		case unix.ENOENT:
-			return "command not found: it, and the interpreter of a script, must be on the worker, in the image, or in an input or mount"
-		case unix.EACCES:
-			return "command may not be executed: permission denied"
-		case unix.ENOEXEC:
-			return "command is not a program for this machine: exec format error"
-		}
-		return fmt.Sprintf("execute the command: %v", e)
-	case stageTerminal:
-		return fmt.Sprintf("open one of the task's 16 terminals: %v", e)
-	case stageFork:
-		return fmt.Sprintf("create the command's process: %v", e)
-	}
-	return fmt.Sprintf("hand over the task: %v", e)
-}
 
 // Wait returns the result. It may be called many times, by many.
 func (s *Sandbox) Wait() Result {
@@ -361,7 +340,7 @@ func (s *Sandbox) force(of *launcherClient) {
 	if !s.armed || s.released || of != nil && s.l != of {
 		return
 	}
-	if err := signalFD(s.pidfd, unix.SIGKILL, 0); err != nil {
+	if err := linux.SignalFD(s.pidfd, unix.SIGKILL, 0); err != nil {
 		s.rt.log.Error("kill a sandbox", "sandbox", s.id, "error", err)
 	}
 	s.boundEnd()

@@ -2,9 +2,10 @@ package sandbox
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
+
+	"holdfast/sandbox/internal/protocol"
 )
 
 // weakenable are the walls that a machine may lack, if its operator says so for
@@ -12,9 +13,9 @@ import (
 // is not here is refused: user namespaces, seccomp, the limits of memory, CPU
 // and processes.
 var weakenable = []string{
-	abilityLandlock, // behind the read-only mounts
-	abilitySwap,     // behind the memory limit, which then counts no swap
-	abilityTime,     // hides the machine's uptime
+	protocol.AbilityLandlock, // behind the read-only mounts
+	abilitySwap,              // behind the memory limit, which then counts no swap
+	protocol.AbilityTime,     // hides the machine's uptime
 }
 
 // Weakenable lists the names that Config.AllowMissing may have.
@@ -34,14 +35,6 @@ func ValidAllowMissing(names []string) error {
 // lacks and Config.AllowMissing names. It is empty where all are up, whatever
 // is allowed.
 func (r *Runtime) Weaker() []string { return slices.Clone(r.weaker) }
-
-// weakerEnv tells a launcher what to do without.
-const weakerEnv = "HOLDFAST_LAUNCHER_WITHOUT"
-
-// told says whether this launcher is to do without a wall.
-func told(name string) bool {
-	return slices.Contains(strings.Split(os.Getenv(weakerEnv), ","), name)
-}
 
 // weaker lists what is missing and allowed to be.
 func (h hostFacts) weaker() (names []string) {
