@@ -94,7 +94,7 @@ func BenchmarkFill(b *testing.B) {
 	before := busy(b)
 	b.ResetTimer()
 	for i := range b.N {
-		c, err := r.newCell(b.Context(), fmt.Sprintf("fill-%d", i), Spec{Limits: defaultShape})
+		c, err := r.newInit(b.Context(), fmt.Sprintf("fill-%d", i), Spec{Limits: defaultShape})
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -109,7 +109,7 @@ func BenchmarkWarmMemory(b *testing.B) {
 	r := benchRuntime(b, 0)
 	benchRun(b, r, payload(), false)
 	const many = 200
-	var cells []*cell
+	var cells []*initProcess
 	defer func() {
 		for _, c := range cells {
 			c.dispose()
@@ -117,7 +117,7 @@ func BenchmarkWarmMemory(b *testing.B) {
 	}()
 	before := hostUsed(b)
 	for i := range many {
-		c, err := r.newCell(b.Context(), fmt.Sprintf("kept-%d", i), Spec{Limits: defaultShape})
+		c, err := r.newInit(b.Context(), fmt.Sprintf("kept-%d", i), Spec{Limits: defaultShape})
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -181,7 +181,7 @@ func benchWarm(b *testing.B, r *Runtime) {
 	b.Helper()
 	p := r.warm()
 	p.wake()
-	eventually(b, "the pool is full", func() bool { return len(p.cells) == cap(p.cells) })
+	eventually(b, "the pool is full", func() bool { return len(p.inits) == cap(p.inits) })
 }
 
 // pace is the distance of starts in the paced benchmarks.

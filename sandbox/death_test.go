@@ -256,7 +256,7 @@ func testKilledLauncher(t *testing.T, r *Runtime) {
 	}
 	wantGone(t, pids)
 	if r.warmSize > 0 {
-		<-l.dead // warm cells die too, and one that has not yet would take the next task along
+		<-l.dead // warm inits die too, and one that has not yet would take the next task along
 	}
 	next, err := r.Start(t.Context(), withDefaults(shell("true")), Streams{})
 	if err != nil {

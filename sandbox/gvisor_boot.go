@@ -71,7 +71,7 @@ func (g *Guest) applyLimits() error {
 // boot returns when the agent has taken the command or, in an early guest, waits for it. After an
 // error the caller disposes of the guest.
 func (g *Guest) boot(ctx context.Context, out Streams, memory string) error {
-	timeout := startPatience
+	timeout := startTimeout
 	if memory != "" {
 		if err := g.adoptStamp(memory); err != nil {
 			return err

@@ -108,7 +108,7 @@ func (g *Guest) complete(ctx context.Context, spec Spec, out Streams) error {
 	if err := fillSecrets(g.secrets, spec.Secrets, g.onHost(g.user)); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, startPatience, fmt.Errorf("gVisor did not start within %s", startPatience))
+	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, fmt.Errorf("gVisor did not start within %s", startTimeout))
 	defer cancel()
 	return g.run(ctx, out)
 }

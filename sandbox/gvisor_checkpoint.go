@@ -56,13 +56,13 @@ func (g *Guest) pause() error {
 			g.resume()
 		}
 		return err
-	case <-time.After(startPatience):
+	case <-time.After(startTimeout):
 	}
 	go func() {
 		<-paused
 		g.resume()
 	}()
-	return fmt.Errorf("its processes did not pause within %v: one may be waiting for a mount that hangs", startPatience)
+	return fmt.Errorf("its processes did not pause within %v: one may be waiting for a mount that hangs", startTimeout)
 }
 
 // writeImage saves a paused guest into a directory.

@@ -3,6 +3,7 @@ package sandbox
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -335,4 +336,20 @@ func (g *Guest) Freeze(v *Volume, timeout time.Duration) (thaw func() error, err
 		defer stop()
 		return release()
 	}, nil
+}
+
+// Stopping is like Sandbox.Stopping.
+func (g *Guest) Stopping() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.why != ""
+}
+
+// awaitKernel waits for a guest's kernel to exit, or to be stuck after a kill.
+func (g *Guest) awaitKernel() {
+	if len(g.spec.Mounts) > 0 {
+		stop := context.AfterFunc(g.alive, func() { _ = g.kernel.SetReadDeadline(time.Now().Add(stuckAfter)) })
+		defer stop()
+	}
+	g.stuck = errors.Is(linux.WaitGone(g.kernel), os.ErrDeadlineExceeded)
 }

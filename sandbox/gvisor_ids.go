@@ -1,34 +1,11 @@
 package sandbox
 
 import (
-	"os"
-	"sync"
-
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"holdfast/sandbox/internal/layout"
 	"holdfast/sandbox/internal/linux"
 )
-
-// MaxGuestID returns the highest user or group ID of a sandbox on gVisor on this machine.
-func MaxGuestID() uint32 {
-	if hasSharedIDs() {
-		return layout.MaxSharedID
-	}
-	return guestIDs - 1
-}
-
-// hasSharedIDs is false in a user namespace that has only a part of the host's IDs.
-var hasSharedIDs = sync.OnceValue(func() bool {
-	for _, file := range []string{"/proc/self/uid_map", "/proc/self/gid_map"} {
-		text, _ := os.ReadFile(file) // without it, no ID is known to exist
-		host := hostFacts{ids: parseIDMap(string(text))}
-		if host.cannotMap(layout.SharedIDOffset, layout.MaxSharedID+1) != nil {
-			return false
-		}
-	}
-	return true
-})
 
 // idRanges maps the guest's users, and likewise its groups, to the host's.
 func (g *Guest) idRanges() []specs.LinuxIDMapping {

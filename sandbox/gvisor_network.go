@@ -11,13 +11,6 @@ import (
 	"holdfast/sandbox/internal/netns"
 )
 
-// A guest's network namespace on the host has both ends of one veth pair, and nothing
-// else. gVisor's own TCP stack takes one end. Behind the other are the node's sockets: its
-// connections to the agent, and the gateway.
-// A guest's loopback ends inside it. The agent passes a connection to a granted
-// address 127.a.b.c on as one to loopbackAlias.a.b.c, which is reserved.
-const loopbackAlias = 240
-
 // startsRouted reports whether the guest begins with a default route. A restored one may have
 // connections that need it to be reset.
 func (g *Guest) startsRouted() bool { return g.spec.Gateway != nil && !g.early || g.restored }
@@ -155,11 +148,4 @@ func (g *Guest) forward(ctx context.Context, addrs []netip.AddrPort) error {
 	}
 	_, err := g.call(ctx, agent.Request{Op: agent.OpForward, Forwards: forwards})
 	return err
-}
-
-// inNet replaces the first byte of an IPv4 address.
-func inNet(first byte, addr netip.AddrPort) netip.AddrPort {
-	bytes := addr.Addr().As4()
-	bytes[0] = first
-	return netip.AddrPortFrom(netip.AddrFrom4(bytes), addr.Port())
 }

@@ -6,6 +6,8 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -211,4 +213,52 @@ func kernelVersion() (version [2]int) {
 		_, _ = fmt.Sscanf(unix.ByteSliceToString(u.Release[:]), "%d.%d", &version[0], &version[1])
 	}
 	return version
+}
+
+// CanOverlay says why Overlay.Layers and Spec.Writable cannot be used on this machine.
+// It goes by the kernel's version, unless Runtime.TryVolumes has shown that they work.
+func CanOverlay() error { return hostFacts{kernel: kernelVersion()}.canOverlay() }
+
+func (h hostFacts) canOverlay() error {
+	if !h.atLeast(5, 19) && !overlayWorked.Load() {
+		return &ErrCannotIsolate{Ability: AbilityWritable, Reason: "overlayfs cannot use ID-mapped layers", Remedy: "run Linux 5.19 or newer"}
+	}
+	return nil
+}
+
+// overlayWorked is set once a trial has shown that this kernel can do it, whatever its version.
+var overlayWorked atomic.Bool
+
+// AbilityWritable is the ability of a machine that can put a volume on disk over layers.
+const AbilityWritable = "writable"
+
+// addDevicesController adds it to those that the runtime uses, on a machine that has it.
+func (h *hostFacts) addDevicesController() {
+	host, err := cgroup.ReadHost()
+	if err != nil || h.controllers == nil {
+		return // cgroupErr says so
+	}
+	if location, found := cgroup.DetectDevices(host); found {
+		h.controllers[cgroup.Devices] = location
+	}
+}
+
+// hasSharedIDs is false in a user namespace that has only a part of the host's IDs.
+var hasSharedIDs = sync.OnceValue(func() bool {
+	for _, file := range []string{"/proc/self/uid_map", "/proc/self/gid_map"} {
+		text, _ := os.ReadFile(file) // without it, no ID is known to exist
+		host := hostFacts{ids: parseIDMap(string(text))}
+		if host.cannotMap(layout.SharedIDOffset, layout.MaxSharedID+1) != nil {
+			return false
+		}
+	}
+	return true
+})
+
+// MaxGuestID returns the highest user or group ID of a sandbox on gVisor on this machine.
+func MaxGuestID() uint32 {
+	if hasSharedIDs() {
+		return layout.MaxSharedID
+	}
+	return guestIDs - 1
 }

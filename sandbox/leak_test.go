@@ -60,7 +60,7 @@ func testNothingLeaks(t *testing.T, r *Runtime) {
 	wantExit(t, runSpec(t, r, shell("true")), 0) // whatever is set up once
 	if p := r.warm(); p != nil {
 		p.wake()
-		eventually(t, "the pool is full", func() bool { return len(p.cells) == cap(p.cells) })
+		eventually(t, "the pool is full", func() bool { return len(p.inits) == cap(p.inits) })
 	}
 	before := count(t, r)
 	const total = 240

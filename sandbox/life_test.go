@@ -319,7 +319,7 @@ func TestFailedSetupIsExplained(t *testing.T) {
 	}
 	defer r.release(s)
 	defer s.undo()
-	err = s.openCell(t.Context(), spec)
+	err = s.openInit(t.Context(), spec)
 	var cannot *ErrCannotIsolate
 	if !errors.As(err, &cannot) || !strings.Contains(err.Error(), "make /etc/x: read-only file system") {
 		t.Errorf("got %v", err)
@@ -330,7 +330,7 @@ func TestFailedSetupIsExplained(t *testing.T) {
 // must not reach the launcher.
 func TestInitLeadsItsGroup(t *testing.T) {
 	r := testRuntime(t, 0)
-	c, err := r.newCell(t.Context(), "group", Spec{Limits: defaultShape})
+	c, err := r.newInit(t.Context(), "group", Spec{Limits: defaultShape})
 	if err != nil {
 		t.Fatal(err)
 	}

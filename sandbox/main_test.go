@@ -141,7 +141,7 @@ func awaitWarm(t testing.TB, r *Runtime, spec Spec) bool {
 	}
 	p := r.warm()
 	p.wake()
-	eventually(t, "a warm sandbox is ready", func() bool { return len(p.cells) > 0 })
+	eventually(t, "a warm sandbox is ready", func() bool { return len(p.inits) > 0 })
 	return true
 }
 

@@ -1,21 +1,18 @@
 package sandbox
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
-	"path"
 	"slices"
-	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"holdfast/sandbox/cgroup"
-	"holdfast/sandbox/internal/layout"
-	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/etcfiles"
 	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/sysfiles"
 )
 
 // Defaults and bounds of a Spec. A field that is zero gets its default.
@@ -217,70 +214,6 @@ func invalid(field, format string, args ...any) error {
 	return &ErrInvalidSpec{Field: field, Reason: fmt.Sprintf(format, args...)}
 }
 
-// Validate reports the first thing wrong with the spec, as *ErrInvalidSpec.
-// It touches no file: sources are opened by Start.
-func (s Spec) Validate() error {
-	_, err := s.normalize()
-	return err
-}
-
-// normalize returns the spec with its defaults filled in, or *ErrInvalidSpec.
-func (s Spec) normalize() (Spec, error) {
-	if err := validID(s.ID); err != nil {
-		return s, err
-	}
-	if err := s.validStrings(); err != nil {
-		return s, err
-	}
-	if s.WorkDir == "" {
-		s.WorkDir = "/tmp"
-	}
-	if err := cleanAbsolute("WorkDir", s.WorkDir); err != nil {
-		return s, err
-	}
-	if len(s.Stdin) > maxStdin {
-		return s, invalid("Stdin", "%d bytes, at most %d", len(s.Stdin), maxStdin)
-	}
-	if err := validMounts(s.Mounts); err != nil {
-		return s, err
-	}
-	if err := s.validScratch(); err != nil {
-		return s, err
-	}
-	if err := s.validProgram(); err != nil {
-		return s, err
-	}
-	if err := s.validVolume(); err != nil {
-		return s, err
-	}
-	if err := s.validOverlay(); err != nil {
-		return s, err
-	}
-	if err := s.validAttachments(); err != nil {
-		return s, err
-	}
-	if err := s.validSecrets(); err != nil {
-		return s, err
-	}
-	if err := s.Devices.Validate(); err != nil {
-		return s, err
-	}
-	if err := s.validContainers(); err != nil {
-		return s, err
-	}
-	if s.Network == "" {
-		s.Network = NetworkLoopback
-	}
-	if s.Network != NetworkLoopback && s.Network != NetworkNone {
-		return s, invalid("Network", "%q, want %s or %s", s.Network, NetworkLoopback, NetworkNone)
-	}
-	var err error
-	if s.Limits, err = s.Limits.normalize(); err != nil {
-		return s, err
-	}
-	return s.withAccount()
-}
-
 // encodeTask returns the message for an init. With joined, stderr goes where stdout goes.
 func encodeTask(s Spec, joined bool) ([]byte, error) {
 	b := protocol.Task{Command: s.Command, Env: s.Env, WorkDir: s.WorkDir, Joined: joined, Idle: s.Idle}.Encode()
@@ -290,175 +223,46 @@ func encodeTask(s Spec, joined bool) ([]byte, error) {
 	return b, nil
 }
 
-func validID(id string) error {
-	if id == "" || len(id) > 64 {
-		return invalid("ID", "%d characters, want 1 to 64 of a-z, 0-9 and -", len(id))
+// Network is what a command can reach. Each sandbox has a network namespace of
+// its own while it lives, whatever the class. The only ways out are Spec.Proxy
+// and a Gateway.
+type Network string
+
+// The classes.
+const (
+	// NetworkLoopback has an interface lo that is up: servers and clients of one
+	// command find each other.
+	NetworkLoopback Network = "loopback"
+	// NetworkNone has lo down, so that no packet goes anywhere, and Landlock as a
+	// second wall where the kernel has it: no TCP port can be bound or dialled.
+	// That wall knows neither UDP nor multipath TCP.
+	NetworkNone Network = "none"
+)
+
+// SecretsDir returns where the sandbox has its secrets.
+func (s *Spec) SecretsDir() string { return secretsDir(s.Build) }
+
+func secretsDir(build bool) string {
+	if build {
+		return buildSecretsDir
 	}
-	for _, r := range id {
-		if (r < 'a' || r > 'z') && (r < '0' || r > '9') && r != '-' {
-			return invalid("ID", "has %q, want only a-z, 0-9 and -", r)
-		}
-	}
-	return nil
+	return SecretsFolder
 }
 
-func (s Spec) validStrings() error {
-	if len(s.Command) == 0 || s.Command[0] == "" {
-		return invalid("Command", "is empty")
-	}
-	if len(s.Command) > protocol.MaxCommand {
-		return invalid("Command", "%d strings, at most %d", len(s.Command), protocol.MaxCommand)
-	}
-	if len(s.Env) > protocol.MaxEnv {
-		return invalid("Env", "%d strings, at most %d", len(s.Env), protocol.MaxEnv)
-	}
-	total := len(s.WorkDir)
-	for i, a := range s.Command {
-		if strings.IndexByte(a, 0) >= 0 {
-			return invalid(fmt.Sprintf("Command[%d]", i), "has a NUL byte")
-		}
-		total += len(a) + 1
-	}
-	if len(s.Command[0]) >= protocol.MaxPath {
-		return invalid("Command[0]", "%d bytes, at most %d", len(s.Command[0]), protocol.MaxPath-1)
-	}
-	for i, e := range s.Env {
-		if strings.IndexByte(e, 0) >= 0 {
-			return invalid(fmt.Sprintf("Env[%d]", i), "has a NUL byte")
-		}
-		if strings.IndexByte(e, '=') < 1 {
-			return invalid(fmt.Sprintf("Env[%d]", i), "is not of the form KEY=VALUE")
-		}
-		total += len(e) + 1
-	}
-	if total > protocol.MaxStrings {
-		return invalid("Command", "Command and Env hold %d bytes, at most %d", total, protocol.MaxStrings)
-	}
-	return nil
+// hasOwnCAs reports whether the secrets must be there before coverTrustStores.
+func (s Spec) hasOwnCAs() bool {
+	return slices.ContainsFunc(s.Secrets, func(secret Secret) bool { return secret.Name == JavaTrustStoreSecret })
 }
 
-func (l Limits) normalize() (Limits, error) {
-	def := func(v *int64, d int64) {
-		if *v == 0 {
-			*v = d
-		}
-	}
-	def(&l.MemoryBytes, DefaultMemoryBytes)
-	def(&l.CPUMillis, DefaultCPUMillis)
-	def(&l.PIDs, DefaultPIDs)
-	if l.MemoryBytes < MinMemoryBytes || l.MemoryBytes > maxLimit {
-		return l, invalid("Limits.MemoryBytes", "%d, want %d to %d", l.MemoryBytes, MinMemoryBytes, int64(maxLimit))
-	}
-	def(&l.TmpBytes, l.MemoryBytes/2)
-	if l.TmpBytes < 4096 || l.TmpBytes > maxLimit {
-		return l, invalid("Limits.TmpBytes", "%d, want 4096 to %d", l.TmpBytes, int64(maxLimit))
-	}
-	if l.CPUMillis < MinCPUMillis || l.CPUMillis > maxMillis {
-		return l, invalid("Limits.CPUMillis", "%d, want %d to %d", l.CPUMillis, MinCPUMillis, maxMillis)
-	}
-	if l.MaxCPUMillis < 0 || l.MaxCPUMillis > maxMillis {
-		return l, invalid("Limits.MaxCPUMillis", "%d, want 0 to %d", l.MaxCPUMillis, maxMillis)
-	}
-	if l.PIDs < 1 || l.PIDs > maxPIDs {
-		return l, invalid("Limits.PIDs", "%d, want 1 to %d", l.PIDs, maxPIDs)
-	}
-	if l.IOWeight < 0 || l.IOWeight > 1000 {
-		return l, invalid("Limits.IOWeight", "%d, want 0 to 1000", l.IOWeight)
-	}
-	if l.IOReadBPS < 0 || l.IOWriteBPS < 0 {
-		return l, invalid("Limits.IOReadBPS", "%d and IOWriteBPS %d must not be negative", l.IOReadBPS, l.IOWriteBPS)
-	}
-	if l.OpenFiles < 0 || l.Watches < 0 {
-		return l, invalid("Limits.OpenFiles", "%d and Watches %d must not be negative", l.OpenFiles, l.Watches)
-	}
-	if l.WallTime < 0 {
-		return l, invalid("Limits.WallTime", "%s is negative", l.WallTime)
-	}
-	if l.CPUTime < 0 {
-		return l, invalid("Limits.CPUTime", "%s is negative", l.CPUTime)
-	}
-	return l, nil
+func (l Limits) shown() sysfiles.Limits {
+	return sysfiles.Limits{MemoryBytes: l.MemoryBytes, CPUMillis: l.CPUQuotaMillis(), PIDs: l.PIDs}
 }
 
-// reserved are the folders that the sandbox fills itself. A grant may be none
-// of them nor below one.
-var reserved = []string{
-	"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/etc", "/dev", "/proc", "/sys",
-}
+// ValidEtc checks the paths of Config.Etc.
+func ValidEtc(paths []string) error { return etcfiles.Valid(paths) }
 
-func validMounts(mounts []Mount) error {
-	if len(mounts) > maxMounts {
-		return invalid("Mounts", "%d grants, at most %d", len(mounts), maxMounts)
-	}
-	for i, m := range mounts {
-		field := fmt.Sprintf("Mounts[%d]", i)
-		if err := cleanAbsolute(field+".Source", m.Source); err != nil {
-			return err
-		}
-		if m.Source == "/" {
-			return invalid(field+".Source", "the whole host cannot be granted")
-		}
-		if err := validTarget(field+".Target", m.Target, nil); err != nil {
-			return err
-		}
-		if j := slices.IndexFunc(mounts[:i], func(o Mount) bool { return o.Target == m.Target }); j >= 0 {
-			return invalid(field+".Target", "%s is the target of Mounts[%d] too", m.Target, j)
-		}
-	}
-	return validHostUsers(mounts)
-}
+var errEnded = errors.New("the task has ended")
 
-// validTarget checks where something is to be attached, beside some grants.
-func validTarget(field, target string, others []Mount) error {
-	if err := cleanAbsolute(field, target); err != nil {
-		return err
-	}
-	if target == "/" || target == "/tmp" {
-		return invalid(field, "%s belongs to the sandbox", target)
-	}
-	if len(target) > maxTarget || strings.Count(target, "/") > maxDepth {
-		return invalid(field, "%d bytes and %d names, at most %d and %d", len(target), strings.Count(target, "/"), maxTarget, maxDepth)
-	}
-	for _, r := range reserved {
-		if linux.Within(target, r) {
-			return invalid(field, "%s would shadow %s, which belongs to the sandbox", target, r)
-		}
-	}
-	for j, o := range others {
-		// Nested targets would need a mount point inside another grant.
-		if linux.Within(target, o.Target) || linux.Within(o.Target, target) {
-			return invalid(field, "%s and %s of Mounts[%d] overlap", target, o.Target, j)
-		}
-	}
-	return nil
-}
-
-func cleanAbsolute(field, p string) error {
-	switch {
-	case len(p) >= protocol.MaxPath:
-		return invalid(field, "%d bytes, at most %d", len(p), protocol.MaxPath-1)
-	case strings.ContainsFunc(p, func(r rune) bool { return r < 0x20 || r == 0x7f }):
-		return invalid(field, "%q has a control character", p)
-	case !path.IsAbs(p):
-		return invalid(field, "%q is not an absolute path", p)
-	case slices.ContainsFunc(strings.Split(p, "/"), func(part string) bool { return len(part) > maxPart }):
-		return invalid(field, "a name in it is longer than %d bytes", maxPart)
-	case path.Clean(p) != p:
-		return invalid(field, "%q is not clean, want %q", p, path.Clean(p))
-	}
-	return nil
-}
-
-// withinMachine refuses limits that this machine cannot give.
-func (l Limits) withinMachine() error {
-	if l.OpenFiles > 0 {
-		if most := linux.HardLimit(unix.RLIMIT_NOFILE); uint64(l.OpenFiles) > most {
-			return invalid("Limits.OpenFiles", "%d, but this node allows %d: ask for fewer, or raise LimitNOFILE= in its systemd unit", l.OpenFiles, most)
-		}
-	}
-	if l.Watches > 0 && l.Watches > int64(layout.Inotify().MaxWatches) {
-		return invalid("Limits.Watches", "%d, but this node allows %d, a quarter of fs.inotify.max_user_watches: ask for fewer, or raise that and restart the node",
-			l.Watches, layout.Inotify().MaxWatches)
-	}
-	return nil
-}
+// startTimeout bounds the setup of one sandbox, which takes a few ms. A
+// machine that pages may take long; a hung one must not hold callers for ever.
+const startTimeout = 30 * time.Second

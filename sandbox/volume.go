@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"strings"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -208,15 +210,131 @@ type anyNameFS struct{ *os.Root }
 
 func (f anyNameFS) Open(name string) (fs.File, error) { return f.Root.Open(name) }
 
-func (s Spec) validVolume() error {
-	if len(s.VolumeLayers) > maxLayers || len(s.VolumeLayers) > 0 && s.Volume == nil {
-		return invalid("VolumeLayers", "need a Volume, and at most %d", maxLayers)
+// Fill takes all but leave bytes of the free space of a volume on disk, until the
+// returned file is closed, which must precede Close. That takes next to nothing of the
+// host's disk, and a crash undoes it. Files can still be read and deleted.
+func (v *Volume) Fill(leave int64) (*os.File, error) {
+	filler, err := os.OpenFile(linux.ProcPath(v.dir), os.O_RDWR|unix.O_TMPFILE, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("fill the volume: %w", err)
 	}
-	if s.Volume == nil {
-		return nil
+	var st unix.Statfs_t
+	err = unix.Fstatfs(int(filler.Fd()), &st)
+	if free := int64(st.Bavail) * st.Bsize; err == nil && free > leave {
+		err = unix.Fallocate(int(filler.Fd()), 0, 0, free-leave)
 	}
-	if x := s.Scratch; x != nil && (linux.Within(x.Target, s.Volume.target) || linux.Within(s.Volume.target, x.Target)) {
-		return invalid("Scratch.Target", "%s and the volume at %s overlap", x.Target, s.Volume.target)
+	if err != nil && !errors.Is(err, unix.ENOSPC) { // then it is full
+		filler.Close()
+		return nil, fmt.Errorf("fill the volume: %w", err)
 	}
-	return validTarget("Volume", s.Volume.target, s.Mounts)
+	return filler, nil
 }
+
+// Empty removes the files that Spec.Volume shows, so that the next command in its sandbox
+// can get others. No command may be running.
+func (v *Volume) Empty() error {
+	if v.layered != nil {
+		return errors.New("a volume cannot be changed beneath its layers")
+	}
+	if v.annex != nil {
+		if err := emptyDir(v.annex, 0o755); err != nil {
+			return err
+		}
+	}
+	return emptyDir(v.root, 0o700)
+}
+
+func emptyDir(dir *os.Root, mode fs.FileMode) error {
+	entries, err := fs.ReadDir(dir.FS(), ".")
+	if err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		if err := RemoveTree(dir, entry.Name()); err != nil {
+			return err
+		}
+	}
+	return dir.Chmod(".", mode)
+}
+
+// HandOver gives what the caller has written to Root since Empty to the sandbox's user.
+func (v *Volume) HandOver() error {
+	info, err := v.top.Lstat(volumeFiles)
+	if err != nil {
+		return err
+	}
+	owner := info.Sys().(*syscall.Stat_t)
+	user := User{UID: owner.Uid, GID: owner.Gid}
+	if v.annex != nil {
+		if err := v.handOver(volumeAnnex, user); err != nil {
+			return err
+		}
+	}
+	return v.handOver(volumeFiles, user)
+}
+
+// ErrDamagedVolume is wrapped by errors that mean that a volume's file system is corrupt.
+var ErrDamagedVolume = loopfs.ErrDamaged
+
+// CheckVolume checks the file system of a volume that is not open, and repairs nothing.
+// It cannot see damage to the content of files.
+func CheckVolume(ctx context.Context, file string) error {
+	image, err := os.OpenFile(file, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer image.Close()
+	if err := loopfs.LockImage(ctx, image); err != nil {
+		return fmt.Errorf("%s is still in use: %w", file, err)
+	}
+	check := func() error { return loopfs.E2fsprogs(ctx, "e2fsck", image, "-fn", loopfs.PassedImage) }
+	err = check()
+	if err != nil && ctx.Err() == nil {
+		// A volume that was not unmounted is consistent only once its journal has been replayed.
+		if mount, mountErr := loopfs.MountImage(image); mountErr == nil {
+			mount.Close()
+			err = check()
+		}
+	}
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
+		return fmt.Errorf("%w: e2fsck ended with status %d", ErrDamagedVolume, exit.ExitCode())
+	}
+	return err
+}
+
+// AnnexDir is where a sandbox sees the annex of its Spec.Volume.
+const AnnexDir = "/.holdfast-annex"
+
+const volumeAnnex = "annex"
+
+// Annex returns a second directory of the volume, for files that must not be found below its
+// target. A sandbox has it at AnnexDir only if the first call precedes its start. It is open until Close.
+func (v *Volume) Annex() (*os.Root, error) {
+	if v.annex != nil {
+		return v.annex, nil
+	}
+	if err := cmp.Or(v.top.Mkdir(volumeAnnex, 0o755), v.top.Chmod(volumeAnnex, 0o755)); err != nil {
+		return nil, err
+	}
+	var err error
+	v.annex, err = v.top.OpenRoot(volumeAnnex)
+	return v.annex, err
+}
+
+// Files gives read access to what the sandbox sees of the volume, with Spec.VolumeLayers,
+// from Start until Close.
+func (v *Volume) Files() *os.Root { return cmp.Or(v.layered, v.root) }
+
+// LayersWork reports whether Runtime.TryVolumes has seen a sandbox write over a layer.
+func LayersWork() bool { return overlayWorked.Load() }
+
+// VolumeInodes returns how many files and directories a new volume on disk can hold.
+// As in mke2fs.conf, they are denser up to 512 MiB.
+func VolumeInodes(size int64) int64 { return loopfs.Inodes(size) }
+
+// RemoveTree removes a name in a directory with all that is below it. Unlike
+// os.RemoveAll, it needs two descriptors however deep the tree is. It follows no link.
+func RemoveTree(parent *os.Root, name string) error { return linux.RemoveTree(parent, name) }
+
+// ForceRemoveTree is RemoveTree that also empties the caller's read-only directories.
+func ForceRemoveTree(dir *os.Root, name string) error { return linux.ForceRemoveTree(dir, name) }

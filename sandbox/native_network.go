@@ -1,0 +1,98 @@
+package sandbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+
+	"holdfast/sandbox/internal/netns"
+	"holdfast/sandbox/internal/protocol"
+)
+
+// connect gives Spec.Proxy and Spec.Gateway their sockets. The node holds them, so
+// the sandbox needs no interface that leads out.
+func (s *Sandbox) connect(spec Spec) error {
+	if spec.Proxy == nil && spec.Gateway == nil {
+		return nil
+	}
+	s.connected.Store(true)
+	ns := s.findNetwork()
+	if ns == nil {
+		return errors.New("cannot open the sandbox's network namespace")
+	}
+	defer ns.Close()
+	return netns.Do(ns, func() error {
+		if spec.Proxy != nil {
+			listener, err := netns.ListenTCP([4]byte{127, 0, 0, 1}, ProxyPort)
+			if err != nil {
+				return fmt.Errorf("open the proxy's socket: %w", err)
+			}
+			spec.Proxy(listener)
+		}
+		if spec.Gateway != nil {
+			spec.Gateway(s.newGateway(ns))
+		}
+		return nil
+	})
+}
+
+// Dial connects to a TCP port on the sandbox's loopback interface.
+func (s *Sandbox) Dial(ctx context.Context, port uint16) (conn *net.TCPConn, err error) {
+	ns, err := s.openOfInit("ns/net", os.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer ns.Close()
+	s.connected.Store(true)
+	// A gateway would lend the caller the sandbox's access to the outside.
+	var v4, v6 net.Dialer
+	_, steered := s.steeredPorts.Load(port)
+	if steered {
+		v4.LocalAddr = &net.TCPAddr{IP: netns.UnsteeredSource[:]}
+	}
+	err = netns.Do(ns, func() error {
+		// For one literal address, the dialer creates the socket on this thread.
+		c, err := v4.DialContext(ctx, "tcp4", fmt.Sprintf("127.0.0.1:%d", port))
+		if err != nil {
+			if c, _ = v6.DialContext(ctx, "tcp6", fmt.Sprintf("[::1]:%d", port)); c == nil {
+				return err
+			}
+		}
+		conn = c.(*net.TCPConn)
+		return nil
+	})
+	if _, steeredNow := s.steeredPorts.Load(port); err == nil && steeredNow != steered {
+		conn.Close()
+		return s.Dial(ctx, port)
+	}
+	return conn, err
+}
+
+// OpenGateway gives a running sandbox that has none a gateway, which the caller must close.
+func (s *Sandbox) OpenGateway() (g *Gateway, err error) {
+	s.connected.Store(true)
+	ns, err := s.openOfInit("ns/net", os.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer ns.Close()
+	err = netns.Do(ns, func() (err error) {
+		g, err = s.newGateway(ns)
+		return err
+	})
+	return g, err
+}
+
+// newGateway must run in the network namespace ns.
+func (s *Sandbox) newGateway(ns *os.File) (*Gateway, error) {
+	if s.rt.off&protocol.CtlNet != 0 {
+		return nil, errors.New("a gateway needs a network namespace of the sandbox's own")
+	}
+	g, err := newGateway(ns)
+	if err == nil {
+		g.beforeSteering = func(port uint16) { s.steeredPorts.Store(port, true) }
+	}
+	return g, err
+}

@@ -1,0 +1,66 @@
+package sandbox
+
+import (
+	"fmt"
+	"io"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
+)
+
+// openStreams makes the command's streams and returns its ends. An output is a
+// pipe even when nobody listens: the command shall hold no descriptor on a mount
+// of the host, not even of its /dev/null.
+//
+// We keep those ends too: their last close would wake us when the command ends,
+// and have us compete for the processor with the init that is to say how.
+func (c *initProcess) openStreams() (theirs []*os.File, err error) {
+	if c.stdin, err = newStdin(); err != nil {
+		return nil, err
+	}
+	for i, name := range outputNames {
+		c.outputs[i], c.inputs[i], err = openOutput(name, c.who.host)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return []*os.File{c.stdin, c.inputs[0], c.inputs[1]}, nil
+}
+
+// carry returns the streams from the init's outputs to the writers.
+func (c *initProcess) carry(out Streams) (streams []*stream) {
+	writers := [2]io.Writer{out.Stdout, out.Stderr}
+	for i, w := range writers {
+		if i == 1 && same(out.Stdout, out.Stderr) {
+			linux.CloseFiles([]*os.File{c.outputs[1], c.inputs[1]})
+			break
+		}
+		if w == nil {
+			w = io.Discard
+		}
+		streams = append(streams, &stream{name: outputNames[i], r: c.outputs[i], w: w, busy: make(chan struct{}, 1), over: make(chan struct{})})
+	}
+	return streams
+}
+
+func openOutput(name string, user User) (r, w *os.File, err error) {
+	// Not os.Pipe: it would make the command's end non-blocking too.
+	var p [2]int
+	if err := unix.Pipe2(p[:], unix.O_CLOEXEC); err != nil {
+		return nil, nil, fmt.Errorf("make a pipe for %s: %w", name, err)
+	}
+	w = os.NewFile(uintptr(p[1]), name)
+	err = unix.SetNonblock(p[0], true)
+	if err == nil {
+		// Programs open /dev/stderr: the pipe must belong to them.
+		err = unix.Fchown(p[1], int(user.UID), int(user.GID))
+	}
+	if err != nil {
+		unix.Close(p[0])
+		w.Close()
+		return nil, nil, fmt.Errorf("give %s to the task's user: %w", name, err)
+	}
+	return os.NewFile(uintptr(p[0]), name), w, nil
+}
