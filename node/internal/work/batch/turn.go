@@ -66,8 +66,8 @@ func (t *turn) run(ctx context.Context, command sandbox.Command, out sandbox.Str
 	if !t.passedOn {
 		res = t.endSandbox(res, interrupted)
 	}
-	if native, ok := t.Instance.(*sandbox.Sandbox); ok && !strings.Contains(res.Message, native.MountWarning()) {
-		res.Message = strings.TrimPrefix(res.Message+"; "+native.MountWarning(), "; ")
+	if warner, ok := t.Instance.(mountWarner); ok && !strings.Contains(res.Message, warner.MountWarning()) {
+		res.Message = strings.TrimPrefix(res.Message+"; "+warner.MountWarning(), "; ")
 	}
 	res.Usage = t.used()
 	res.Weaker = weaker
@@ -144,3 +144,8 @@ func (t *turn) Load() sandbox.Load {
 	load.CPU = t.used().CPU
 	return load
 }
+
+// mountWarner is a sandbox that may lack some of the file systems below its mounts.
+type mountWarner interface{ MountWarning() string }
+
+var _ mountWarner = (*sandbox.Sandbox)(nil)

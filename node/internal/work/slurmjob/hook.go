@@ -124,16 +124,21 @@ func connect(a *attempt.Attempt, payload []byte) error {
 	return nil
 }
 
+// limitReporter is a sandbox that tells which limits it has reached while it runs.
+type limitReporter interface{ LimitsReached() sandbox.Result }
+
+var _ limitReporter = (*sandbox.Sandbox)(nil)
+
 func answer(a *attempt.Attempt, instance sandbox.Instance, question string) string {
 	if question == supervisor.AskStop {
 		return a.StopReason().String()
 	}
-	native, ok := instance.(*sandbox.Sandbox)
+	reporter, ok := instance.(limitReporter)
 	if !ok {
 		return ""
 	}
 	var limits []string
-	reached := native.LimitsReached()
+	reached := reporter.LimitsReached()
 	if reached.TmpFull {
 		limits = append(limits, "/tmp was full or nearly full, so results may be incomplete: ask for more with --tmp")
 	}

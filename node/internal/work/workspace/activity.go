@@ -44,11 +44,21 @@ type lateReporter interface {
 
 var _ lateReporter = (*sandbox.Guest)(nil)
 
+// filesOnlyReporter is a sandbox whose agent alone can tell that it has neither processes nor data in /dev/shm.
+type filesOnlyReporter interface{ HoldsOnlyFiles(context.Context) bool }
+
+var _ filesOnlyReporter = (*sandbox.Guest)(nil)
+
+// deviceUser is a sandbox that can have devices of the host.
+type deviceUser interface{ HasDeviceOpen() bool }
+
+var _ deviceUser = (*sandbox.Sandbox)(nil)
+
 // worksOnDevice reports whether a workspace that nears its idle timeout has a device open. What a
 // device does takes no CPU time, and the node cannot measure it.
 func (in *instance) worksOnDevice(idleFor time.Duration) bool {
-	native, ok := in.sandbox.(*sandbox.Sandbox)
-	return ok && idleFor > in.Spec.IdleTimeout/2 && native.HasDeviceOpen()
+	user, ok := in.sandbox.(deviceUser)
+	return ok && idleFor > in.Spec.IdleTimeout/2 && user.HasDeviceOpen()
 }
 
 // reportsProcesses costs less than a look.

@@ -43,6 +43,6 @@ func tmpIsEmpty(files *sandbox.Files) bool {
 }
 
 func (in *instance) hasUnreadResults() bool {
-	_, native := in.sandbox.(*sandbox.Sandbox)
+	_, native := in.sandbox.(sandbox.Host)
 	return native && in.service.sessions.HasUnreadResults(in.Ref())
 }

@@ -155,7 +155,7 @@ func (in *instance) stopIfDone() {
 
 // holdsMoreThanFiles reports whether a command has left a daemon, or data in /dev/shm, for later calls.
 func (in *instance) holdsMoreThanFiles(ctx context.Context) bool {
-	if guest, ok := in.sandbox.(*sandbox.Guest); ok { // only its agent can tell for sure
+	if guest, ok := in.sandbox.(filesOnlyReporter); ok { // only its agent can tell for sure
 		return in.Spec.Docker || !guest.HoldsOnlyFiles(ctx)
 	}
 	in.observe(time.Now())

@@ -123,7 +123,7 @@ func (in *instance) stakeBeforeSave(kind saveKind, paused bool) stakeSnapshot {
 	}
 	closed := in.life.Closed()
 	in.service.mu.Unlock()
-	guest, isGuest := in.sandbox.(*sandbox.Guest)
+	guest, isGuest := in.sandbox.(filesOnlyReporter)
 	switch {
 	case !snapshot.onlyFiles || confirmed:
 	case kind != saveFinal && closed: // its processes may have been ended already
