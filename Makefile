@@ -142,7 +142,7 @@ interop-ci: deps build ## Run one short case each with E2B's SDK, Snakemake and 
 
 .PHONY: test-v2
 test-v2: build gvisor ## Run the sandbox's tests in a virtual machine with cgroup v2 (all of them: V2FLAGS=)
-	CGO_ENABLED=0 $(GO) test -c -trimpath -tags gvisor,vm -o bin/v2/ ./sandbox ./sandbox/cgroup ./sandbox/guest
+	CGO_ENABLED=0 $(GO) test -c -trimpath -tags gvisor,vm -o bin/v2/ ./sandbox ./sandbox/cgroup ./sandbox/guest ./sandbox/internal/...
 	.ci/vm .ci/v2 $(V2FLAGS)
 
 .PHONY: test-gpu
