@@ -109,9 +109,9 @@ func BenchmarkWarmMemory(b *testing.B) {
 	r := benchRuntime(b, 0)
 	benchRun(b, r, payload(), false)
 	const many = 200
-	var cells []*initProcess
+	var inits []*initProcess
 	defer func() {
-		for _, c := range cells {
+		for _, c := range inits {
 			c.dispose()
 		}
 	}()
@@ -121,7 +121,7 @@ func BenchmarkWarmMemory(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		cells = append(cells, c)
+		inits = append(inits, c)
 	}
 	b.ReportMetric(float64(hostUsed(b)-before)/many/1024, "KiB/sandbox")
 }

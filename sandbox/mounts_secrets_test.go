@@ -39,10 +39,10 @@ func testSecrets(t *testing.T, r *Runtime) {
 			t.Errorf("%s", o)
 		}
 		if p := r.warm(); p != nil {
-			eventually(t, "a spare cell is ready", func() bool { return len(p.spare) == 1 })
+			eventually(t, "a spare init is ready", func() bool { return len(p.spare) == 1 })
 			keepSpare(100) // however slow this host is
 			if spare != (i == 2) {
-				t.Errorf("task %d took the spare cell: %v", i, spare)
+				t.Errorf("task %d took the spare init: %v", i, spare)
 			}
 		}
 		if o := runSpec(t, r, shell("test ! -e /run/secrets")); o.ExitCode != 0 { // nothing of the last one
@@ -51,7 +51,7 @@ func testSecrets(t *testing.T, r *Runtime) {
 	}
 	if p := r.warm(); p != nil {
 		keepSpare(1)
-		eventually(t, "an idle pool drops the spare cell", func() bool { return len(p.spare) == 0 })
+		eventually(t, "an idle pool drops the spare init", func() bool { return len(p.spare) == 0 })
 	}
 }
 

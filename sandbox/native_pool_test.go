@@ -186,7 +186,7 @@ func TestWritableGrantStartsWarm(t *testing.T) {
 	}
 }
 
-// Cells are made for tasks like the last one, and one of another kind gets its
+// Inits are made for tasks like the last one, and one of another kind gets its
 // own limits all the same, higher and lower.
 func TestPoolLearnsLimits(t *testing.T) {
 	r := poolRuntime(t, 0, 1)
@@ -211,7 +211,7 @@ func TestPoolLearnsLimits(t *testing.T) {
 			want = Limits{MemoryBytes: c.limit, TmpBytes: c.limit / 4 * 3, PIDs: c.limit >> 20, CPUMillis: DefaultCPUMillis}
 		}
 		if shape := r.warm().nextShape(); shape != want {
-			t.Errorf("%d: the next cells are made with %+v, want %+v", i, shape, want)
+			t.Errorf("%d: the next inits are made with %+v, want %+v", i, shape, want)
 		}
 	}
 }

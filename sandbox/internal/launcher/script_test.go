@@ -38,7 +38,7 @@ func testScript(t *testing.T, req *protocol.SandboxRequest) ([]string, error) {
 	return l.write(req, make([]int, req.Descriptors()))
 }
 
-// The order in which walls go up matters.
+// The order in which layers go up matters.
 func TestScriptOrder(t *testing.T) {
 	names, err := testScript(t, &protocol.SandboxRequest{As: protocol.TaskUser{UID: 7}, Cgroups: 2, TmpBytes: 1 << 20, Mounts: []protocol.MountTarget{{Target: "/data", Dir: true, Writable: true}}})
 	if err != nil {
@@ -59,7 +59,7 @@ func TestScriptOrder(t *testing.T) {
 		last += 1 + at
 	}
 	if last != len(names)-1 {
-		t.Errorf("%q come after the last wall", names[last+1:])
+		t.Errorf("%q come after the last layer", names[last+1:])
 	}
 }
 

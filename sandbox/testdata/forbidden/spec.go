@@ -1,0 +1,7 @@
+package forbidden
+
+func validate() {
+	if started == 0 {
+		start()
+	}
+}
