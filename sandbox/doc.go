@@ -1,14 +1,48 @@
 // Package sandbox runs one attempt of a task in isolation on Linux: spec in,
 // streams, result out. It knows nothing of clusters.
 //
-// Runtime starts sandboxes on the host's kernel, and the rest of this text describes
-// those. GVisor starts them on a kernel of their own (gvisor*.go, package guest, and
-// docs/internals/design.md). Callers know either as an Instance.
+// Runtime starts sandboxes on the host's kernel. GVisor starts them on a kernel of their own
+// (package guest, and docs/internals/design.md). Callers know either as an Instance.
 //
-// # Who does what
+// # Processes
 //
-//	node ──── control socket ────> launcher ──── clone3 ────> init (PID 1) ── fork, exec ──> command
-//	  └──────────── one socket per attempt ─────────────────────┘
+// This package runs in the node, which is root. Every other process is the same program, and
+// has its code in the internal package that is named beside it. RunIfChild dispatches to them.
+//
+//	node (this package)
+//	 ├─ exec ─> launcher (launcher)                      root only of its own user namespace
+//	 │           └─ clone3 ─> init (rawclone)            PID 1 of a sandbox, with a socket to the node
+//	 │                         ├─ clone ─> command       may be the self-test (prover) or sudo (sudo)
+//	 │                         └─ clone ─> supervisor (rawclone) ─ clone ─> command of Exec
+//	 ├─ clone ─> cleanup process (rawclone)              lifts CPU quotas after the node's death
+//	 ├─ clone ─> freeze guard (rawclone)                 ends a freeze whatever becomes of the node
+//	 ├─ exec ─> namespace holder (holder)                one is PID 1 of all gVisor sandboxes
+//	 └─ exec ─> starter (starter) ─ exec ─> runsc ─> gVisor's kernel ─> agent (guest)
+//
+// What they share is in three more packages: protocol has their messages, layout the paths and
+// default limits that a task sees, and linux the helpers for system calls. The packages broker,
+// netns, loopfs and etcfiles run in the node.
+//
+// # Areas
+//
+// A file is named AREA_topic.go. An area uses functions and variables only of itself and of lower
+// areas, and may name any type or constant. The two runtimes use nothing of each other.
+// TestAreasCallOnlyDownward enforces both rules. From the top down:
+//
+//	child     the dispatch to the other processes
+//	selftest  Prove, Examine, and the trial of volumes
+//	gvisor    GVisor and Guest
+//	native    Runtime, Sandbox, Process, and the pool of inits
+//	run       what follows a running sandbox of either runtime: streams, memory, time limits
+//	machine   what both runtimes need of the host: cgroups, the launcher, deadlines
+//	net       Gateway
+//	mounts    what a sandbox is given, opened as detached mounts
+//	files     Files, and the steps of a build
+//	volume    Volume, and root file systems
+//	host      what the machine can do
+//	spec      Spec and its validation, Result, and the interfaces
+//
+// # A native sandbox
 //
 // The node opens what needs the host's root: the grants, as detached mounts,
 // and the cgroups, as descriptors. It never forks.
@@ -20,11 +54,11 @@
 // the table.
 //
 // The init enters the cgroups, takes a copy of the root that the launcher built
-// once (root.go), gives up user, capabilities and system calls, and only then asks
+// once, gives up user, capabilities and system calls, and only then asks
 // the node for the task. So policy is in force before a byte of the task is read, and no other
 // process but the node and this init ever sees the command and its environment.
 // When the command ends the init reports and the node kills it, which kills the
-// rest. First it waits for their output or, after Stop, for the grace period (grace.go).
+// rest. First it waits for their output or, after Stop, for the grace period (native_grace.go).
 //
 // Exec has the init fork further commands, which so inherit all of that. Each has
 // one goroutine per output, which ends within a second of the sandbox.
@@ -37,30 +71,30 @@
 // init waits with an empty file system for them.
 //
 // The scratch folder, if it is to be kept, is read when nothing of the attempt runs
-// any more, and before its result is out (keep.go).
+// any more, and before its result is out (run_keep.go).
 //
 // Three things outlive an attempt, because the kernel takes longest to make and to
-// remove them: the files that show its CPUs (sysview.go) and, for its owner alone, its cgroups
-// (cgroup.Manager.Release) and a network namespace in which nothing happened (network_reuse.go).
+// remove them: the files that show its CPUs (machine_sysview.go) and, for its owner alone, its cgroups
+// (cgroup.Manager.Release) and a network namespace in which nothing happened (native_netreuse.go).
 //
 // What used more than its CPU quota cannot die before its turn comes again. So the
-// quota is lifted with each kill, and after the node's own death by a process that
-// waits for nothing else (undertaker.go).
+// quota is lifted with each kill, and after the node's own death by the cleanup process.
 //
 // A sandbox with devices always starts cold, with a /dev and a /sys that the node has built
-// for it (devices.go). So does one that may run containers, which has fewer walls (containers.go).
+// for it (mounts_devices.go). So does one that may run containers, which has fewer isolation layers
+// (native_containers.go).
 //
-// The node opens netlink sockets for a task (netlink.go) and sets the setgid bit of its
-// directories (setgid.go) and its long ACLs (longacl.go), on one goroutine for each init.
+// The node opens netlink sockets for a task and sets the setgid bit of its
+// directories and its long ACLs, on one goroutine for each init (package broker).
 //
-// Freeze holds a volume still for a save. A process of its own makes and ends the
-// freeze, so that it never outlasts the node or the sandbox (freezeguard.go).
+// Freeze holds a volume still for a save. The freeze guard makes and ends the
+// freeze, so that it never outlasts the node or the sandbox.
 //
 // A node that is stopped, not dead, cannot kill anything: so the launcher
 // holds each sandbox's Deadline, and freezes or kills it then. Extend sets one more
 // deadline, at which the launcher takes every sandbox along.
 //
-// # The walls
+// # Isolation layers
 //
 // Each is tested with the others up, and most also by switching it off:
 // namespaces (user, pid, mount, net, ipc, uts, cgroup, time) and a pivoted
@@ -77,7 +111,7 @@
 // /proc/stat and the like; locks on system files, and inotify, reach across
 // sandboxes.
 //
-// docs/internals/isolation.md lists the attacks that are tried, each with the walls that
+// docs/internals/isolation.md lists the attacks that are tried, each with the layers that
 // hold it. A test keeps it true.
 //
 // # Invariants
@@ -90,14 +124,14 @@
 //   - A path of the host is looked up once, without following symbolic links;
 //     afterwards only descriptors are used.
 //   - After Wait no process of the task is left, except killed ones that are stuck in a
-//     grant (stuck.go), and no goroutine holds its
+//     grant (native_stuck.go), and no goroutine holds its
 //     streams. Its init and mounts go a moment later, and its cgroups go or are
 //     another's; Close waits. The command writes to the host's disk only in its
 //     writable grants and its Volume. The node adds temporary mount points beside a RootFS.
 //   - A network namespace has no interface but lo. What leaves it is passed on by
 //     whoever holds the sockets of Spec.Proxy or a Gateway; then it is not used again.
-//   - What cannot be enforced makes Start fail. Three walls that stand behind
-//     others may be missing (weaker.go), each only if Config.AllowMissing names
+//   - What cannot be enforced makes Start fail. Three layers that stand behind
+//     others may be missing (host_weaker.go), each only if Config.AllowMissing names
 //     it; then every Result says so.
 //
 // # Goroutines and locks
@@ -107,20 +141,6 @@
 // Runtime has one per launcher, bound to the thread that started it,
 // one that passes deadlines on to it, one more for each that died, until it is gone,
 // and one that fills the pool, from the first Start to Close.
-// Lock order: Runtime.launching, Runtime.mu; launcherClient.mu and Sandbox.mu
+// Lock order: machine.launching, Runtime.mu, machine.state; launcherClient.mu and Sandbox.mu
 // are leaves, held while none of the others is taken.
-//
-// # After a raw fork
-//
-// The init is the child of a raw clone3 of a Go process, and has nothing of it
-// but code, constants and one image (image.go, memory.go): any growth of the
-// stack, allocation or look at a global variable would be fatal. All of it is in
-// init.go and init_exec.go, all nosplit. Whatever can be decided before the fork is decided in
-// script.go.
-//
-// The command's process is cloned from the init beforehand and shares its memory
-// while it waits for the task. Each runs on a stack of its own in the image.
-//
-// A few lines of assembly per architecture (that clone) and the table of system
-// calls tie the package to amd64 and arm64.
 package sandbox

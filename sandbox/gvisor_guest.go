@@ -64,7 +64,7 @@ type Guest struct {
 	reachedAny    atomic.Bool               // likewise, of any limit
 
 	reached    agent.Reached // written by followStatus
-	stuck      bool          // its killed processes wait for a grant, see stuck.go
+	stuck      bool          // its killed processes wait for a grant, see mounts_hang.go
 	endedAlone bool          // not with all guests of the node, as at the end of its lease
 
 	mu    sync.Mutex

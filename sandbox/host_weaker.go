@@ -8,7 +8,7 @@ import (
 	"holdfast/sandbox/internal/protocol"
 )
 
-// weakenable are the walls that a machine may lack, if its operator says so for
+// weakenable are the isolation layers that a machine may lack, if its operator says so for
 // each by name. All stand behind another one that is never done without. What
 // is not here is refused: user namespaces, seccomp, the limits of memory, CPU
 // and processes.

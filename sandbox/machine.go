@@ -44,7 +44,7 @@ type Config struct {
 	// Etc are files and directories below /etc that sandboxes see besides the unchanged
 	// files of packages, as far as every user may read them.
 	Etc []string
-	// AllowMissing names walls that this machine may lack, of those that
+	// AllowMissing names isolation layers that this machine may lack, of those that
 	// Weakenable lists. One that is missing and not named here is a reason to
 	// run nothing.
 	AllowMissing []string
@@ -308,7 +308,7 @@ func (m *machine) close() (err error) {
 // Check says whether sandboxes can be started; otherwise *ErrCannotIsolate.
 func (r *Runtime) Check() error { return r.check() }
 
-// Weaker lists the walls that sandboxes here do without: those that the machine
+// Weaker lists the isolation layers that sandboxes here do without: those that the machine
 // lacks and Config.AllowMissing names. It is empty where all are up, whatever
 // is allowed.
 func (r *Runtime) Weaker() []string { return slices.Clone(r.weaker) }

@@ -39,7 +39,7 @@ type launcherClient struct {
 	broken atomic.Bool // the conversation failed: answers would not match requests
 }
 
-// startLauncher starts one and waits until its base stands. weaker are the walls
+// startLauncher starts one and waits until its base stands. weaker are the isolation layers
 // that it is to do without; anything else that is missing makes it fail.
 func startLauncher(cl protocol.Class, etc []string, users, groups idMap, weaker []string) (*launcherClient, error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)

@@ -159,8 +159,6 @@ func writeLoopback(root *os.Root) error {
 	return linux.WriteFiles(root, sysfiles.LoopbackDir[1:], sysfiles.Loopback())
 }
 
-// This file has what Devices.GPU changes.
-
 const numaDir = "/sys/devices/system/node"
 
 // writeHostSys replaces writeUsualSys. ROCm sizes an array by the CPUs that are online, and

@@ -25,7 +25,7 @@ const listenerPort = 1
 // Nothing leaves the sandbox unless the gateway's owner passes it on.
 //
 // A route makes every address local to the sandbox's network namespace, and a BPF
-// program on that namespace hands the connections to one listener (steering.go).
+// program on that namespace hands the connections to one listener (netns.Steering).
 type Gateway struct {
 	// Listener accepts TCP to every port. See Destination and HoldHandshakes.
 	Listener *net.TCPListener

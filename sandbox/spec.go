@@ -234,8 +234,8 @@ const (
 	// command find each other.
 	NetworkLoopback Network = "loopback"
 	// NetworkNone has lo down, so that no packet goes anywhere, and Landlock as a
-	// second wall where the kernel has it: no TCP port can be bound or dialled.
-	// That wall knows neither UDP nor multipath TCP.
+	// second layer where the kernel has it: no TCP port can be bound or dialled.
+	// That layer knows neither UDP nor multipath TCP.
 	NetworkNone Network = "none"
 )
 

@@ -10,6 +10,6 @@ const ProxyPort = 3128
 
 // NodePreload is a module for Node's --require, without which os.networkInterfaces()
 // throws and many development servers crash. That function asks netlink, which is
-// denied on a host without listenerFlags. The file is in /dev, which
+// denied on a host without seccomp notifications. The file is in /dev, which
 // sandboxes on images have too.
 const NodePreload = layout.NodePreload

@@ -77,7 +77,7 @@ func (b *Broker) Refusals() (messages []string) {
 	return messages
 }
 
-// Start serves the listener until stop.
+// Start serves the listener until Stop.
 func (b *Broker) Start(task Task) {
 	b.task = task
 	if b.listener == nil {

@@ -26,6 +26,7 @@ const (
 	aclCost = 4
 )
 
+// ACLLimitMessage is among the Refusals of a task that has reached that bound.
 const ACLLimitMessage = "it reached the limit on ACLs of over 31 entries, which grows with its memory limit: files that it replaced afterwards may have lost theirs"
 
 // setLongACL serves a call of linux.SetxattrCalls.

@@ -132,6 +132,7 @@ func copyReadable(from, to string, files int, left int64) error {
 	return nil
 }
 
+// LinkChromiumPolicies links Chromium's policy directories below etc to the secret with a task's CAs.
 func LinkChromiumPolicies(root *os.Root, etc string) {
 	for _, dir := range chromiumPolicyDirs {
 		dir = path.Join(etc, dir)

@@ -129,6 +129,7 @@ func sameContent(a, b string) bool {
 	return errA == nil && errB == nil && bytes.Equal(first, second)
 }
 
+// Close releases the launcher's root. Refresh does nothing afterwards.
 func (m *Mirror) Close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

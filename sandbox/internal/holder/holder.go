@@ -53,7 +53,7 @@ func Start(attr *syscall.SysProcAttr, socket *os.File) (Process, error) {
 	return Process{cmd}, nil
 }
 
-// Namespace opens one of the holder's. Its ID stays its own until end.
+// Namespace opens one of the holder's. Its ID stays its own until End.
 func (h Process) Namespace(kind string) (int, error) {
 	fd, err := unix.Open(fmt.Sprintf("/proc/%d/ns/%s", h.cmd.Process.Pid, kind), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	return fd, os.NewSyscallError("open a namespace", err)
@@ -63,11 +63,13 @@ func (h Process) mapIDs(file, ranges string) error {
 	return os.WriteFile(fmt.Sprintf("/proc/%d/%s", h.cmd.Process.Pid, file), []byte(ranges), 0)
 }
 
+// End kills the holder and waits for it.
 func (h Process) End() {
 	_ = h.cmd.Process.Kill() // it may have exited
 	_ = h.cmd.Wait()
 }
 
+// NewUserNamespace returns the descriptor of one with these ID maps.
 func NewUserNamespace(uidMap, gidMap string) (fd int, err error) {
 	// The caller's thread may have a mount over its root, and then cannot create one.
 	err = linux.AwaitThread(func() error {

@@ -10,7 +10,7 @@ import (
 	"holdfast/sandbox/internal/protocol"
 )
 
-// Landlock is the second wall behind the read-only mounts: even on a mount that
+// Landlock is the second layer behind the read-only mounts: even on a mount that
 // is writable by mistake, the command may change files only below /tmp,
 // /dev/shm and its writable grants, and none of proc. It handles no reading and no execution
 // (mounts decide what is there), and the network in one class alone: its rules

@@ -85,7 +85,7 @@ func classOfEnvironment() protocol.Class {
 	return protocol.Class{Root: os.Getenv(protocol.RootVariable), Off: protocol.Control(off)}
 }
 
-// told says whether this launcher is to do without a wall.
+// told says whether this launcher is to do without an isolation layer.
 func told(name string) bool {
 	return slices.Contains(strings.Split(os.Getenv(protocol.WeakerEnv), ","), name)
 }

@@ -8,7 +8,7 @@ import (
 
 // NodePreload is a module for Node's --require, without which os.networkInterfaces()
 // throws and many development servers crash. That function asks netlink, which is
-// denied on a host without broker.ListenerFlags. The file is in /dev, which
+// denied on a host without seccomp notifications. The file is in /dev, which
 // sandboxes on images have too.
 const NodePreload = "/dev/.interfaces.cjs"
 

@@ -17,6 +17,7 @@ const (
 	HardOpenFiles = 65536
 )
 
+// Rlimit is one resource limit of a task's processes.
 type Rlimit struct {
 	Resource   int
 	Soft, Hard uint64
@@ -51,6 +52,7 @@ func TaskLimits() []Rlimit {
 // a sixteenth of root's, and a quarter of the watches if it asks.
 type InotifyLimits struct{ Instances, Watches, MaxWatches int }
 
+// InotifyLimitsOf derives an attempt's limits from those of the host's root.
 func InotifyLimitsOf(rootInstances, rootWatches int) InotifyLimits {
 	const leastInstances, leastWatches = 8, 8192 // whatever the host has
 	return InotifyLimits{

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// BootNanos reads CLOCK_BOOTTIME, which goes on while the machine sleeps.
 func BootNanos() int64 {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
@@ -15,6 +16,7 @@ func BootNanos() int64 {
 	return ts.Nano()
 }
 
+// Sleep returns false if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

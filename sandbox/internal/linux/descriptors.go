@@ -34,6 +34,7 @@ func DuplicateFile(f *os.File) (duplicate *os.File, err error) {
 	return duplicate, err
 }
 
+// CloseAll closes descriptors.
 func CloseAll(fds []int) {
 	for _, fd := range fds {
 		unix.Close(fd)
@@ -49,6 +50,7 @@ func CloseFiles(files []*os.File) {
 	}
 }
 
+// ProcPath returns a path that leads to an open file, even to a detached mount.
 func ProcPath(f *os.File) string { return "/proc/self/fd/" + strconv.Itoa(int(f.Fd())) }
 
 // NoneReadable reports whether a read of any of the files would block.

@@ -14,10 +14,12 @@ func Within(p, dir string) bool {
 	return p == dir || strings.HasPrefix(p, dir+"/")
 }
 
+// WithinAny reports whether a path is one of the directories or below one.
 func WithinAny(name string, dirs []string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool { return Within(name, dir) })
 }
 
+// ReadText returns a file's content without surrounding space, or "" after an error.
 func ReadText(file string) string {
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -26,11 +28,13 @@ func ReadText(file string) string {
 	return strings.TrimSpace(string(b))
 }
 
+// ReadNumber returns the number in a file, or 0 after an error.
 func ReadNumber(file string) int {
 	n, _ := strconv.Atoi(ReadText(file))
 	return n
 }
 
+// WithRoot opens a directory for the duration of use.
 func WithRoot(dir string, use func(*os.Root) error) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {

@@ -55,8 +55,10 @@ func CloneMount(dir string, flags uint64, mapping int) (*os.File, error) {
 	return os.NewFile(uintptr(fd), dir), nil
 }
 
+// ErrCannotMap is wrapped by the error of an ID-mapped mount on a file system that has none.
 var ErrCannotMap = errors.New("its file system cannot map owners")
 
+// RemountReadOnly changes the file system itself, and so all of its mounts.
 func RemountReadOnly(dir *os.File) error {
 	fs, err := unix.Fspick(int(dir.Fd()), "", unix.FSPICK_EMPTY_PATH|unix.FSPICK_CLOEXEC)
 	if err != nil {
@@ -66,6 +68,8 @@ func RemountReadOnly(dir *os.File) error {
 	return errors.Join(unix.FsconfigSetFlag(fs, "ro"), unix.FsconfigReconfigure(fs))
 }
 
+// ReadOnlyAttrs are the attributes of a read-only mount, for mount_setattr(2) and fsmount(2).
 const ReadOnlyAttrs = unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV
 
+// NoSuidNoDev are the least flags for mount(2).
 const NoSuidNoDev = unix.MS_NOSUID | unix.MS_NODEV

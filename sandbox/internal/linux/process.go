@@ -71,6 +71,7 @@ func NamespacePIDs(pid int) [][]byte {
 	return bytes.Fields(line)
 }
 
+// HardLimit returns this process's hard limit of a resource.
 func HardLimit(resource int) uint64 {
 	own := unix.Rlimit{Max: unix.RLIM_INFINITY}
 	_ = unix.Getrlimit(resource, &own) // it fails only for an unknown resource

@@ -39,6 +39,8 @@ func InstallFilter(p seccomp.Policy) error {
 	return nil
 }
 
+// ChmodCalls change the mode of a file.
 var ChmodCalls = append([]int{unix.SYS_FCHMOD, unix.SYS_FCHMODAT, unix.SYS_FCHMODAT2}, LegacyChmodCalls...)
 
+// SetxattrCalls set an extended attribute.
 var SetxattrCalls = []int{unix.SYS_SETXATTR, unix.SYS_LSETXATTR, unix.SYS_FSETXATTR}

@@ -65,6 +65,7 @@ func ParseRights(oob []byte) []int {
 	return fds
 }
 
+// Listen opens a stream socket with a short backlog, in the calling thread's network namespace.
 func Listen(family int, addr unix.Sockaddr) (net.Listener, error) {
 	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

@@ -28,6 +28,7 @@ func OnThread(f func()) {
 	}()
 }
 
+// AwaitThread is OnThread that waits for f, and returns its error.
 func AwaitThread(f func() error) error {
 	done := make(chan error)
 	OnThread(func() { done <- f() })

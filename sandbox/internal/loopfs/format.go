@@ -110,6 +110,7 @@ func (f Format) make(ctx context.Context, dir string) (map[int64][]byte, error) 
 // PassedImage is the path of the image in the arguments of e2fsprogs.
 const PassedImage = "/proc/self/fd/3"
 
+// E2fsprogs runs a program of that package, which finds the image at PassedImage.
 func E2fsprogs(ctx context.Context, name string, image *os.File, args ...string) error {
 	program, _ := exec.LookPath(name)
 	cmd := exec.CommandContext(ctx, cmp.Or(program, "/sbin/"+name), args...)

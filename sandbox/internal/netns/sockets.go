@@ -25,6 +25,7 @@ func Do(ns *os.File, f func() error) error {
 	})
 }
 
+// ListenTCP listens in the calling thread's network namespace.
 func ListenTCP(addr [4]byte, port int) (*net.TCPListener, error) {
 	listener, err := linux.Listen(unix.AF_INET, &unix.SockaddrInet4{Addr: addr, Port: port})
 	if err != nil {
@@ -56,6 +57,7 @@ func RouteAllToLoopback() error {
 	})
 }
 
+// OnLink returns an IPv4 address with the length of its prefix, for package netlink.
 func OnLink(addr netip.Addr, prefix int) *net.IPNet {
 	return &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(prefix, 32)}
 }

@@ -60,6 +60,7 @@ func bpf[T any](command int, attr T) (int, error) {
 	return int(result), nil
 }
 
+// NewSteering attaches the program to a network namespace. It steers nothing before Add.
 func NewSteering(ns *os.File) (*Steering, error) {
 	sockets, err := bpf(unix.BPF_MAP_CREATE, mapCreateAttr{unix.BPF_MAP_TYPE_SOCKHASH, uint32(unsafe.Sizeof(steeringKey{})), 8, MaxSteered})
 	if err != nil {
@@ -92,6 +93,7 @@ func (s *Steering) entry(addr netip.AddrPort, value *uint64) mapEntryAttr {
 	return mapEntryAttr{uint32(s.sockets.Fd()), &steeringKey{addr.Addr().As4(), uint32(addr.Port())}, value}
 }
 
+// Add sends new connections for a loopback address, or for EverythingOutside, to a listener.
 func (s *Steering) Add(addr netip.AddrPort, to *net.TCPListener) error {
 	return linux.WithFD(to, func(fd int) error {
 		if _, err := bpf(unix.BPF_MAP_UPDATE_ELEM, s.entry(addr, new(uint64(fd)))); err != nil {
@@ -101,10 +103,12 @@ func (s *Steering) Add(addr netip.AddrPort, to *net.TCPListener) error {
 	})
 }
 
+// Remove undoes Add.
 func (s *Steering) Remove(addr netip.AddrPort) {
 	_, _ = bpf(unix.BPF_MAP_DELETE_ELEM, s.entry(addr, nil)) // it fails if there is no such entry
 }
 
+// Close detaches the program.
 func (s *Steering) Close() { linux.CloseFiles([]*os.File{s.link, s.sockets}) }
 
 // instruction is struct bpf_insn on a little-endian machine.

@@ -22,13 +22,14 @@ type Class struct {
 	Off Control // of a test, for the launcher itself
 }
 
-// RootVariable tells a launcher its class, and OffVariable what a test of this
-// package switched off. The node alone writes them.
+// RootVariable tells a launcher its class, and OffVariable what a test of package
+// sandbox switched off. The node alone writes them.
 const (
 	RootVariable = "HOLDFAST_SANDBOX_ROOT"
 	OffVariable  = "HOLDFAST_SANDBOX_OFF"
 )
 
+// Environment returns the variables that tell a launcher its class.
 func (c Class) Environment() []string {
 	env := []string{RootVariable + "=" + c.Root}
 	if c.Off != 0 {

@@ -1,6 +1,6 @@
 package protocol
 
-// Control is a part of the isolation that a test of this package can switch
+// Control is a part of the isolation that a test of package sandbox can switch
 // off, to show that the test would notice. Nothing outside can.
 type Control uint32
 

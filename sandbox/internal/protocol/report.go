@@ -52,8 +52,10 @@ type Report struct {
 	ShmFull int64 // likewise for /dev/shm
 }
 
+// ReportSize is the length of a Report in bytes.
 const ReportSize = int(unsafe.Sizeof(Report{}))
 
+// DecodeReport refuses a message of any other length than ReportSize.
 func DecodeReport(b []byte) (r Report, ok bool) {
 	if len(b) != ReportSize {
 		return r, false
@@ -62,6 +64,7 @@ func DecodeReport(b []byte) (r Report, ok bool) {
 	return r, err == nil
 }
 
+// ErrInitGone is returned by Receive when the other end has closed the socket.
 var ErrInitGone = errors.New("its init died")
 
 // Receive returns the next report and the descriptor that came along, or -1.
@@ -85,6 +88,7 @@ func Receive(conn *os.File) (Report, int, error) {
 	return rep, fd, nil
 }
 
+// StartFailure explains a ReportExecFailed to the task's user.
 func StartFailure(r Report) string {
 	e := unix.Errno(r.Errno)
 	switch r.Step {

@@ -13,11 +13,6 @@ const LauncherName = "holdfast-sandbox-launcher"
 // LauncherSock is the launcher's end of its control socket.
 const LauncherSock = 3
 
-// Two conversations over SOCK_SEQPACKET: the node and the launcher (JSON
-// request, JSON answer; descriptors beside them), and the node and each init
-// (one task message down; reports up). The launcher never sees a command, an
-// environment or a byte of input.
-
 // Request has exactly one of the kinds.
 type Request struct {
 	Sandbox *SandboxRequest `json:"sandbox,omitempty"`
@@ -39,6 +34,7 @@ type TaskUser struct {
 	GID int `json:"gid"`
 }
 
+// Valid is false for the launcher's own root.
 func (u TaskUser) Valid() bool { return u.UID > 0 && u.GID > 0 }
 
 // SandboxRequest asks for an init, and the response has its pidfd. Its descriptors are the
@@ -136,11 +132,12 @@ type UnfenceRequest struct {
 	Fence uint64 `json:"fence"`
 }
 
+// MountTarget says where and how a detached mount is attached in a sandbox.
 type MountTarget struct {
 	Target   string `json:"target"`
 	Dir      bool   `json:"dir"`
 	Writable bool   `json:"writable"`
-	Root     bool   `json:"root,omitempty"`     // see rootfs.go
+	Root     bool   `json:"root,omitempty"`     // it replaces the root, and comes last
 	Prepared bool   `json:"prepared,omitempty"` // its mount point exists
 	Nested   bool   `json:"nested,omitempty"`   // its mount point is in an earlier grant
 	NoSuid   bool   `json:"-"`                  // for a guest; no native mount honours setuid bits
@@ -159,6 +156,7 @@ type Answer struct {
 // byte at most doubled by JSON's escapes (control characters are refused).
 const MaxControlMessage = 640 << 10
 
+// EncodeJSON encodes a Request or an Answer of at most MaxControlMessage bytes.
 func EncodeJSON(v any) ([]byte, error) {
 	b, err := json.Marshal(v)
 	if err == nil && len(b) > MaxControlMessage {

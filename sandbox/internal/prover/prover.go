@@ -13,7 +13,7 @@ import (
 	"holdfast/sandbox/internal/layout"
 )
 
-// Name is argv[0] of this program inside a sandbox that tests the walls.
+// Name is argv[0] of this program inside a sandbox that tests the isolation layers.
 const Name = "holdfast-sandbox-prover"
 
 // Challenge is what the node asks the prover to try, on its stdin.
@@ -24,7 +24,7 @@ type Challenge struct {
 	Hidden     []string          `json:"hidden,omitempty"`   // host paths that must not exist
 	Dial       [][2]string       `json:"dial,omitempty"`     // listening on the host
 	PIDs       []int             `json:"pids,omitempty"`     // of the host
-	Weaker     []string          `json:"weaker,omitempty"`   // walls that are not there
+	Weaker     []string          `json:"weaker,omitempty"`   // layers that are not there
 	CorePiped  bool              `json:"core_piped,omitempty"`
 	Amount     int               `json:"amount,omitempty"` // bytes, or threads
 }

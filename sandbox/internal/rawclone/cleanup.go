@@ -45,6 +45,7 @@ const (
 
 const thawedV1 = "THAWED"
 
+// StartCleanup starts the process for the groups of one node.
 func StartCleanup(q cgroup.Quotas) (*Cleanup, error) {
 	im, err := NewImage()
 	if err != nil {
@@ -90,7 +91,7 @@ func (u *Cleanup) End() {
 }
 
 // cleanupMain waits for the node's end and then lifts the quota of every group.
-// What init.go says of the child of a raw fork holds here, too.
+// The rules in doc.go bind it.
 //
 //go:nosplit
 //go:noinline

@@ -7,11 +7,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What follows runs in the child of a raw clone3 of a Go process: one thread,
-// no scheduler, no garbage collector, no stack growth. Every function is
-// nosplit and touches only its image; nothing allocates, nothing stores a Go
-// pointer. All decisions were taken before the fork, by the script's writer.
-
 // cloneChild makes a clone call that gives the child a stack of its own, on
 // which it runs main, the address of initMain or commandMain. It returns what the
 // kernel does, errors as negative numbers.

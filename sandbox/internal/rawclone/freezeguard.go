@@ -162,7 +162,7 @@ func (g *freezeGuard) close() {
 	linux.CloseFiles([]*os.File{g.conn, g.target})
 }
 
-// freezeGuardMain is bound by what init.go says of the child of a raw fork.
+// freezeGuardMain is bound by the rules in doc.go.
 //
 //go:nosplit
 //go:noinline

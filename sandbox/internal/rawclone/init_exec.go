@@ -9,7 +9,7 @@ import (
 	"holdfast/sandbox/internal/protocol"
 )
 
-// This is the init's side of Exec, under the rules of init.go. The init forks a
+// This is the init's side of Exec, under the rules in doc.go. The init forks a
 // supervisor, which forks the command. Both inherit every restriction of the task,
 // and nothing privileged ever enters a running sandbox.
 

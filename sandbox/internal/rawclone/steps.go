@@ -45,7 +45,7 @@ func (s *StepList) End() ([]string, error) {
 		return nil, errors.New("the sandbox's setup does not fit into its image: fewer or shorter grants")
 	}
 	for i, st := range s.steps {
-		if s.im.steps[i] != st { // see bytes
+		if s.im.steps[i] != st { // see Bytes
 			s.im.steps[i] = st
 		}
 	}
@@ -77,7 +77,7 @@ func (s *StepList) str(v string) uintptr { return s.Bytes([]byte(v)) }
 // Reg marks an argument as the result that an earlier step left in register n.
 type Reg uint8
 
-// Add appends a step. Arguments are uintptr, int, string (its address) or reg.
+// Add appends a step. Arguments are uintptr, int, string (its address) or Reg.
 func (s *StepList) Add(name string, trap uintptr, args ...any) *Step {
 	if len(s.steps) >= maxSteps {
 		s.full = true
@@ -96,13 +96,21 @@ func (s *StepList) Add(name string, trap uintptr, args ...any) *Step {
 		case Reg:
 			st.Regs[i] = uint8(v)
 		default:
-			s.full = true // cannot happen: add is called with literals
+			s.full = true // cannot happen: Add is called with literals
 		}
 	}
 	s.names = append(s.names, name)
 	return st
 }
 
-// Into keeps a step's result; maybe lets it fail.
-func (st *Step) Into(r Reg) *Step { st.Out = uint8(r); return st }
-func (st *Step) Maybe() *Step     { st.Soft = true; return st }
+// Into keeps a step's result in a register.
+func (st *Step) Into(r Reg) *Step {
+	st.Out = uint8(r)
+	return st
+}
+
+// Maybe lets a step fail.
+func (st *Step) Maybe() *Step {
+	st.Soft = true
+	return st
+}
