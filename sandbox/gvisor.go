@@ -72,7 +72,7 @@ func NewGVisor(rt *Runtime, dir string) *GVisor {
 	if dir == "" {
 		dir = installedGVisor()
 	}
-	g := &GVisor{machine: rt.machine, dir: dir, trial: errors.New("not tried"), ranges: newSlots(guestRanges), pids: layout.NewSpread(), living: map[*Guest]bool{}}
+	g := &GVisor{machine: &rt.machine, dir: dir, trial: errors.New("not tried"), ranges: newSlots(guestRanges), pids: layout.NewSpread(), living: map[*Guest]bool{}}
 	g.ranges.next = rt.uidBase / defaultUIDCount % guestRanges // the nodes of one machine start apart
 	if dir == "" {
 		g.trial = errNoGVisor

@@ -69,10 +69,10 @@ const (
 // ErrClosed is returned by Start after Close.
 var ErrClosed = errors.New("the sandbox runtime is closed")
 
-// newMachine checks the configuration, and changes nothing on the host.
-func newMachine(host hostFacts, cfg Config, off protocol.Control) (*machine, error) {
+// configure checks the configuration, and changes nothing on the host.
+func (m *machine) configure(host hostFacts, cfg Config, off protocol.Control) error {
 	if err := validID(cfg.CgroupParent); err != nil {
-		return nil, fmt.Errorf("sandbox configuration: CgroupParent: %w", err)
+		return fmt.Errorf("sandbox configuration: CgroupParent: %w", err)
 	}
 	if cfg.UIDBase == 0 && cfg.UIDCount == 0 {
 		h := fnv.New32a()
@@ -81,34 +81,34 @@ func newMachine(host hostFacts, cfg Config, off protocol.Control) (*machine, err
 		cfg.UIDBase = defaultUIDStart + int(h.Sum32()%defaultUIDSlots)*defaultUIDCount
 	}
 	if cfg.UIDBase < 1 || cfg.UIDCount < 2 || cfg.UIDBase+cfg.UIDCount > 1<<32-2 {
-		return nil, fmt.Errorf("sandbox configuration: user IDs %d to %d are not a range of ordinary users", cfg.UIDBase, cfg.UIDBase+cfg.UIDCount-1)
+		return fmt.Errorf("sandbox configuration: user IDs %d to %d are not a range of ordinary users", cfg.UIDBase, cfg.UIDBase+cfg.UIDCount-1)
 	}
 	users, groups, err := idMaps(cfg)
 	if err != nil {
-		return nil, fmt.Errorf("sandbox configuration: %w", err)
+		return fmt.Errorf("sandbox configuration: %w", err)
 	}
 	cfg.WarmMax = max(cfg.WarmMax, cfg.Warm)
 	if cfg.Warm < 0 || cfg.WarmMax >= cfg.UIDCount/2 {
-		return nil, fmt.Errorf("sandbox configuration: Warm is %d and WarmMax %d, want 0 to less than half of UIDCount", cfg.Warm, cfg.WarmMax)
+		return fmt.Errorf("sandbox configuration: Warm is %d and WarmMax %d, want 0 to less than half of UIDCount", cfg.Warm, cfg.WarmMax)
 	}
 	if err := ValidAllowMissing(cfg.AllowMissing); err != nil {
-		return nil, fmt.Errorf("sandbox configuration: AllowMissing: %w", err)
+		return fmt.Errorf("sandbox configuration: AllowMissing: %w", err)
 	}
 	host.uids, host.allow = [2]int{cfg.UIDBase, cfg.UIDCount}, cfg.AllowMissing
 	if cfg.Devices {
 		host.addDevicesController()
 	}
 	if err := ValidEtc(cfg.Etc); err != nil {
-		return nil, fmt.Errorf("sandbox configuration: Etc: %w", err)
+		return fmt.Errorf("sandbox configuration: Etc: %w", err)
 	}
 	cl := protocol.Class{Root: cfg.Root, Off: off}
 	if err := cl.Validate(); err != nil {
-		return nil, err
+		return err
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
-	return &machine{
+	*m = machine{
 		log:      cfg.Logger.Named("sandbox"),
 		uidBase:  cfg.UIDBase,
 		uidCount: cfg.UIDCount,
@@ -120,7 +120,8 @@ func newMachine(host hostFacts, cfg Config, off protocol.Control) (*machine, err
 		off:      off,
 		holdNews: make(chan struct{}, 1),
 		stopHold: make(chan struct{}),
-	}, nil
+	}
+	return nil
 }
 
 // machine is what both runtimes need of the host: its cgroups, the launcher with its

@@ -26,7 +26,7 @@ type Deadline struct {
 // NewDeadline returns a deadline for Spec.Deadline, which has passed until it is Set. A sandbox
 // that reaches it is killed. With suspend it is frozen instead, if this machine has a freezer.
 func (r *Runtime) NewDeadline(suspend bool) *Deadline {
-	return &Deadline{machine: r.machine, suspends: suspend && r.cgroups != nil && r.cgroups.CanFreeze()}
+	return &Deadline{machine: &r.machine, suspends: suspend && r.cgroups != nil && r.cgroups.CanFreeze()}
 }
 
 // Suspends reports whether a sandbox is frozen at the deadline, and not killed.

@@ -14,7 +14,7 @@ import (
 
 // Runtime starts sandboxes on this machine. It is safe for concurrent use.
 type Runtime struct {
-	*machine
+	machine
 
 	warmLeast int
 	warmSize  int // at most; 0 is no pool
@@ -45,18 +45,12 @@ func newRuntime(cfg Config, off protocol.Control) (*Runtime, error) {
 
 // newRuntimeOn is newRuntime on a machine that a test may make up.
 func newRuntimeOn(host hostFacts, cfg Config, off protocol.Control) (*Runtime, error) {
-	m, err := newMachine(host, cfg, off)
-	if err != nil {
+	r := &Runtime{warmLeast: cfg.Warm, warmSize: max(cfg.WarmMax, cfg.Warm), living: map[string]*Sandbox{}}
+	if err := r.configure(host, cfg, off); err != nil {
 		return nil, err
 	}
-	r := &Runtime{
-		machine:   m,
-		warmLeast: cfg.Warm,
-		warmSize:  max(cfg.WarmMax, cfg.Warm),
-		living:    map[string]*Sandbox{},
-		slots:     newSlots(m.uidCount),
-	}
-	m.start(cfg.CgroupParent, r.killAllOf)
+	r.slots = newSlots(r.uidCount)
+	r.start(cfg.CgroupParent, r.killAllOf)
 	return r, nil
 }
 
