@@ -39,3 +39,12 @@ func TestGoldenGVisorConfig(t *testing.T) {
 func TestGoldenRunscCommand(t *testing.T) {
 	golden.Check(t, "runsc.txt", strings.Join(runscCommand(nil, "run").Args, "\n")+"\n")
 }
+
+func TestGuestsTextCannotControlATerminal(t *testing.T) {
+	if got, want := printable("a\x1b[2J\n\u009bé\x7f"), "a [2J  é "; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if got := printable(strings.Repeat("x", 10_000)); len(got) != 400 {
+		t.Errorf("kept %d bytes, want 400", len(got))
+	}
+}
