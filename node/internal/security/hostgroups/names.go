@@ -1,6 +1,7 @@
 package hostgroups
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"strconv"
@@ -22,6 +23,7 @@ type nameCache struct {
 	mu        sync.Mutex
 	users     []sandbox.NamedUser
 	groups    []sandbox.Group
+	nameOf    map[uint32]string // the first of each group
 	listedAt  time.Time
 	changedAt [2]time.Time  // of localFiles, at that time
 	listing   chan struct{} // is closed when the latest listing has ended
@@ -37,12 +39,14 @@ func (c *nameCache) addTo(ctx context.Context, account *sandbox.HostAccount, now
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	account.OtherUsers = append(account.OtherUsers, c.users...)
-	account.OtherGroups = append(account.OtherGroups, c.groups...)
+	// Groups that were bound without a name precede the host's list, whose end a sandbox may leave out.
 	for _, g := range account.OtherGroups {
-		if g.Name == "" { // it was bound without one, and counts only if the host has none either
-			account.OtherGroups = append(account.OtherGroups, sandbox.Group{Name: strconv.Itoa(int(g.ID)), ID: g.ID})
+		if g.Name == "" {
+			g.Name = cmp.Or(c.nameOf[g.ID], strconv.Itoa(int(g.ID)))
+			account.OtherGroups = append(account.OtherGroups, g)
 		}
 	}
+	account.OtherGroups = append(account.OtherGroups, c.groups...)
 }
 
 // refresh starts a listing if one is due, and returns a channel that is closed when the names can be used.
@@ -87,9 +91,13 @@ func (c *nameCache) list(ctx context.Context) {
 	if err != nil {
 		return
 	}
+	nameOf := map[uint32]string{}
+	for _, g := range groups {
+		nameOf[g.ID] = cmp.Or(nameOf[g.ID], g.Name)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.users, c.groups = users, groups
+	c.users, c.groups, c.nameOf = users, groups, nameOf
 }
 
 func listNames(ctx context.Context, options ...string) (users []sandbox.NamedUser, groups []sandbox.Group, _ error) {

@@ -27,10 +27,10 @@ func TestNamesFollowTheHostAndOutlastItsOutages(t *testing.T) {
 		user, groups string
 	}{
 		{"an outage at the start", onlyFiles, 0, false, "local", "[{ 4100} {4100 4100}]"},
-		{"the time passes", lists("bob"), relistAfter, false, "bob", "[{ 4100} {lab 4100} {4100 4100}]"},
-		{"too soon", lists("robert"), time.Minute, false, "bob", "[{ 4100} {lab 4100} {4100 4100}]"},
-		{"a local change", lists("robert"), 0, true, "robert", "[{ 4100} {lab 4100} {4100 4100}]"},
-		{"a later outage", onlyFiles, relistAfter, false, "robert", "[{ 4100} {lab 4100} {4100 4100}]"},
+		{"the time passes", lists("bob"), relistAfter, false, "bob", "[{ 4100} {lab 4100} {lab 4100}]"},
+		{"too soon", lists("robert"), time.Minute, false, "bob", "[{ 4100} {lab 4100} {lab 4100}]"},
+		{"a local change", lists("robert"), 0, true, "robert", "[{ 4100} {lab 4100} {lab 4100}]"},
+		{"a later outage", onlyFiles, relistAfter, false, "robert", "[{ 4100} {lab 4100} {lab 4100}]"},
 	} {
 		if err := os.WriteFile(dir+"/getent", []byte("#!/bin/sh\n"+step.getent), 0o755); err != nil {
 			t.Fatal(err)
@@ -51,5 +51,20 @@ func TestNamesFollowTheHostAndOutlastItsOutages(t *testing.T) {
 		if got := fmt.Sprint(account.OtherUsers, account.OtherGroups); got != want {
 			t.Errorf("%s: got %s, want %s", step.name, got, want)
 		}
+	}
+}
+
+func TestBoundGroupsPrecedeTheHostsList(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	if err := os.WriteFile(dir+"/getent", []byte("#!/bin/sh\necho other:x:5000:; echo lab:x:4100:"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	var cache nameCache
+	account := &sandbox.HostAccount{OtherGroups: []sandbox.Group{{ID: 4002}, {ID: 4100}}}
+	cache.addTo(t.Context(), account, time.Now())
+	const want = "[{ 4002} { 4100} {4002 4002} {lab 4100} {other 5000} {lab 4100}]"
+	if got := fmt.Sprint(account.OtherGroups); got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
