@@ -34,8 +34,8 @@ type lineWriter struct {
 	single        bool
 	showsProgress bool
 
-	toPipe    bool
-	fullBytes int // a read of this size may have found the task's pipe full
+	toPipe bool
+	input  pipeReader
 
 	mu         sync.Mutex
 	lock       appendLock
@@ -53,10 +53,9 @@ func (w *lineWriter) copyFrom(output *taskOutput) error {
 		w.lock.open(w.file)
 	}
 	capacity := cmp.Or(pipeControl(output.pipe, unix.F_GETPIPE_SZ, 0), largePipeBytes)
-	// A pipe is full when all its pages are in use, and a third of their space can be empty.
-	w.fullBytes = capacity * 5 / 8
+	w.input = pipeReader{output: output, measures: w.lock.table != nil}
 	w.toPipe = isPipe(w.file)
-	_, err := io.CopyBuffer(w, output, make([]byte, capacity))
+	_, err := io.CopyBuffer(w, &w.input, make([]byte, capacity))
 	return cmp.Or(err, w.close())
 }
 
@@ -91,7 +90,7 @@ func (w *lineWriter) Write(b []byte) (int, error) {
 	case len(w.held) > maxLineBytes:
 		w.flush(len(w.held))
 	}
-	if len(b) >= w.fullBytes && w.lock.held {
+	if w.input.mayBeCut && w.lock.held {
 		w.awaitRest()
 	} else {
 		w.lock.release()

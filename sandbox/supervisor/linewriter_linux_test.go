@@ -63,11 +63,15 @@ func TestLargeAppendsStayWhole(t *testing.T) {
 		recordOf := func(letter string) []byte { return bytes.Repeat([]byte(strings.Replace(line, "x", letter, 1)), 60_000) }
 		var steps sync.WaitGroup
 		for _, letter := range []string{"a", "b", "c"} {
-			streams := &taskStreams{single: true}
-			task, err := streams.addOutput(file, "")
+			s, err := stepOf("-n1 --open-mode=append -o " + file.Name() + " a")
 			if err != nil {
 				t.Fatal(err)
 			}
+			streams, err := openTaskStreams(s, environ{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			task := streams.files[0][1]
 			steps.Go(func() {
 				record := recordOf(letter)
 				task.Fd() // it blocks from now on, as in a task
@@ -76,7 +80,7 @@ func TestLargeAppendsStayWhole(t *testing.T) {
 						t.Error(err)
 					}
 				}
-				task.Close()
+				streams.started() // closes the task's ends
 				if err := streams.await(time.Minute); err != nil {
 					t.Error(err)
 				}
@@ -95,7 +99,7 @@ func TestLargeAppendsStayWhole(t *testing.T) {
 
 func TestPausedOrStoppedStepHoldsNobodyUp(t *testing.T) {
 	file := sharedFile(t)
-	paused, stopped := &lineWriter{file: file, fullBytes: 2}, &appendLock{}
+	paused, stopped := &lineWriter{file: file, input: pipeReader{mayBeCut: true}}, &appendLock{}
 	paused.lock.open(file)
 	defer paused.close()
 	stopped.open(file)
