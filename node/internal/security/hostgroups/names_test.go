@@ -68,3 +68,19 @@ func TestBoundGroupsPrecedeTheHostsList(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestAttemptsDoNotWaitForALaterListing(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	var cache nameCache
+	now := time.Now()
+	<-cache.refresh(t.Context(), now)
+	hanging := make(chan struct{})
+	cache.listing = hanging
+	select {
+	case <-cache.refresh(t.Context(), now.Add(relistAfter)):
+	default:
+		t.Error("an attempt waits for a directory service that hangs")
+	}
+	close(hanging)
+	<-cache.listing
+}
