@@ -94,6 +94,7 @@ CO_COROUTINE = 0x80  # as in inspect, which is slow to load
 # IPython's escapes. The plain kernel has the shell's, and the most common magics.
 ESCAPE = re.compile(r"([ \t]*)(!(?!=)|%%?[a-z_]+\b)(.*)")
 CELL_MAGIC = re.compile(r"\s*%%(bash|sh|writefile)\b(.*)\n")
+FIRST_STATEMENT = re.compile(r"^([ \t]*)[^\s#]", re.MULTILINE)
 
 # The protocol gets descriptors of its own, which the user's code does not inherit.
 requests, events = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "w")
@@ -246,6 +247,12 @@ def parse_cell(code: str, name: str) -> ast.Module:
                 raise
 
 
+def unindent(code: str) -> str:
+    """Removes the indentation of the first statement from all lines that have it."""
+    first = FIRST_STATEMENT.search(code)
+    return re.sub(f"(?m)^{first[1]}", "", code) if first else code
+
+
 class Plain:
     """Runs Python in this process, where there is no Jupyter."""
 
@@ -372,8 +379,13 @@ class Plain:
             task.cancel()  # or an interrupted cell would carry on in the next
 
     def evaluate(self, code: str, name: str) -> None:
+        tree = None
+        with contextlib.suppress(SyntaxError):
+            tree = parse_cell(code, name)
+        if not tree:
+            code = unindent(code)
+            tree = parse_cell(code, name)
         linecache.cache[name] = (len(code), None, code.splitlines(True), name)
-        tree = parse_cell(code, name)
         last = tree.body[-1] if tree.body else None
         if isinstance(last, ast.Expr):
             tree.body.pop()
