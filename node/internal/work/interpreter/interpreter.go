@@ -36,6 +36,7 @@ const (
 	maxEventBytes    = 32 << 20
 	maxStderrBytes   = 2 << 10
 	interruptTimeout = 5 * time.Second
+	probeTimeout     = 10 * time.Second
 )
 
 var (
@@ -137,11 +138,24 @@ func (w Workspace) Open(ctx context.Context, c Context) (Context, error) {
 		return c, err
 	}
 	if p.Result != nil && p.Result.Reason == "start_failed" {
-		return c, pipeline.Errorf(client.CodeConflict, "running code needs python3 (3.9 or later) in the sandbox: use an image that has it (%s)", p.Result.Message)
+		return c, w.explainFailedStart(ctx, c, p.Result.Message)
 	}
 	c.process, c.Dir = p, p.WorkDir
 	c.process.OutputBytes = 0 // a failed start has something to say
 	return c, nil
+}
+
+// explainFailedStart tells a missing Python from a directory that cannot be entered, since both give the same result.
+func (w Workspace) explainFailedStart(ctx context.Context, c Context, message string) error {
+	probe := client.ExecRequest{Command: []string{"python3", "--version"}, Env: w.Env, WorkDir: "/", Timeout: client.Duration(probeTimeout), OutputLimit: 64}
+	r, err := w.API.ExecWorkspace(sessions.LogAs(ctx, "(look for Python)"), w.Name, probe, nil)
+	switch {
+	case err != nil:
+		return pipeline.Errorf(client.CodeConflict, "the code context could not start: %s", message)
+	case r.Reason == "start_failed":
+		return pipeline.Errorf(client.CodeConflict, "running code needs python3 (3.9 or later) in the sandbox: use an image that has it (%s)", r.Message)
+	}
+	return pipeline.Errorf(client.CodeInvalid, "the code context cannot start in %.200q: choose a directory that exists, and that the sandbox's user may enter (%s)", c.Dir, message)
 }
 
 // Close ends a context and all that it started.
