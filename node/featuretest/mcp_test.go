@@ -204,6 +204,9 @@ func mcpWorkspaces(t *testing.T, n *nodetest.Node) {
 	s.want("workspace_create", mcpJSON{"workspace": "c", "env": mcpJSON{"HOLDFAST_PLAIN_PYTHON": "1"}}, "ok: ")
 	s.want("workspace_run_code", mcpJSON{"workspace": "c", "code": "x = 42; 1/0"}, "error: ", `"error":"ZeroDivisionError"`)
 	s.want("workspace_run_code", mcpJSON{"workspace": "c", "code": "x"}, `"output":"42\n"`)
+	stubborn := "import signal, time; signal.signal(signal.SIGINT, signal.SIG_IGN); time.sleep(600)"
+	s.want("workspace_run_code", mcpJSON{"workspace": "c", "code": stubborn, "timeout_seconds": 1}, "error: ")
+	s.want("workspace_run_code", mcpJSON{"workspace": "c", "code": "x", "timeout_seconds": 1}, "error: ", "the code did not start", "kill -9")
 	mcpTemplates(t, n, s)
 	s.want("workspace_delete", mcpJSON{"workspace": "c"}, "ok: ")
 	s.want("workspace_read_file", mcpJSON{"workspace": "b", "path": "typo"}, "error: ", "typo")

@@ -3,6 +3,7 @@ package mcpserver
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 
 	"github.com/modelcontextprotocol/go-sdk/mcp"
@@ -49,7 +50,9 @@ func (c *call) runCode(ctx context.Context, a codeArgs) (r codeReport, _ error) 
 		_, err := output.Write([]byte(e.Text))
 		return err
 	})
-	if err != nil && ctx.Err() != nil {
+	if notStarted, ok := errors.AsType[*interpreter.NotStartedError](err); ok {
+		r.Error = notStarted.Error()
+	} else if err != nil && ctx.Err() != nil {
 		r.Error = "interrupted after timeout_seconds"
 	} else if err != nil {
 		r.Error = explain(err).Error()

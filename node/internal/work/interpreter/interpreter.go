@@ -171,6 +171,19 @@ type request struct {
 	Base map[string]string `json:"base,omitempty"` // see Context.Env
 }
 
+// NotStartedError is the error of code whose context was starting, or busy with other code, until the caller gave up.
+type NotStartedError struct {
+	PID   int // of the context
+	cause error
+}
+
+func (e *NotStartedError) Unwrap() error { return e.cause }
+
+func (e *NotStartedError) Error() string {
+	return fmt.Sprintf("the code did not start in time: the interpreter is still starting, or busy with an earlier cell that may ignore its interrupt. "+
+		"Try again later, or run the command `kill -9 %d`, which ends the interpreter and loses its variables", e.PID)
+}
+
 // Run executes code after what the context is already running, and passes on its
 // events. An exception is an event. If ctx ends or emit fails, the code is interrupted.
 func (w Workspace) Run(ctx context.Context, c Context, code string, env map[string]string, emit func(Event) error) error {
@@ -206,9 +219,12 @@ func (w Workspace) Run(ctx context.Context, c Context, code string, env map[stri
 		return fmt.Errorf("the code context ended (%s, exit code %d), and its variables are lost; if it ran out of memory, raise the limit. %s",
 			result.Reason, result.ExitCode, strings.ToValidUTF8(string(bytes.TrimSpace(stderr)), ""))
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), interruptTimeout)
+	interrupting, cancel := context.WithTimeout(context.WithoutCancel(ctx), interruptTimeout)
 	defer cancel()
-	_ = send(ctx, request{ID: events.id}) // the sandbox may be gone
+	_ = send(interrupting, request{ID: events.id}) // the sandbox may be gone
+	if ctx.Err() != nil && !events.started {
+		return &NotStartedError{PID: c.process.PID, cause: context.Cause(ctx)}
+	}
 	return cmp.Or(context.Cause(attached), err)
 }
 
@@ -217,6 +233,7 @@ func (w Workspace) Run(ctx context.Context, c Context, code string, env map[stri
 type eventReader struct {
 	id      string
 	emit    func(Event) error
+	started bool // the kernel has given the code its number
 	partial []byte
 	buffer  share.Buffer
 }
@@ -244,6 +261,7 @@ func (r *eventReader) Write(p []byte) (int, error) {
 		if e.Type == "end_of_execution" {
 			return 0, errDone
 		}
+		r.started = r.started || e.Type == "number_of_executions"
 		if err := r.emit(e); err != nil {
 			return 0, err
 		}

@@ -67,6 +67,9 @@ IPKernelApp.launch_instance()
 # How long after a kernel's reply its last output may arrive, if it never reports "idle".
 IDLE_TIMEOUT_SECONDS = 10
 
+# How long an interrupted cell may take to end, before the cells behind it are told.
+INTERRUPT_GRACE_SECONDS = 0.5
+
 
 def literal(text: str) -> str:
     return json.dumps(text, ensure_ascii=False)
@@ -104,13 +107,14 @@ writing = threading.Lock()
 current = ""  # the running request
 
 
-def emit(kind: str, **fields: object) -> None:
+def emit(kind: str, to: str = "", **fields: object) -> None:
+    """Sends an event to the request with the given ID, or else to the running one."""
     if kind in ("stdout", "stderr"):
         fields["timestamp"] = time.time_ns()
     line = json.dumps({"type": kind, **fields}, default=str)
     with writing:
         # An interrupt may have cut the previous line.
-        events.write(f"\n{current} {line}\n")
+        events.write(f"\n{to or current} {line}\n")
         events.flush()
 
 
@@ -440,6 +444,19 @@ def start(language: str) -> "Jupyter | Plain | None":
         return Plain() if language == "python" else None
 
 
+def warn_if_blocked(waiting: "queue.Queue[Event]", interrupted: str) -> None:
+    """Tells each waiting request once that an interrupted one still runs, if it does."""
+    text = (
+        "holdfast: this code waits for an earlier cell, which was interrupted "
+        f"but still runs. The command `kill -9 {os.getpid()}` ends the "
+        "interpreter, and its variables are lost.\n"
+    )
+    for request in list(waiting.queue):
+        if current == interrupted and not request.get("warned"):
+            request["warned"] = True
+            emit("stderr", to=request["id"], text=text)
+
+
 def main(language: str) -> None:
     global current
     kernel = None
@@ -447,14 +464,19 @@ def main(language: str) -> None:
     abandoned: set[str] = set()
 
     def read() -> None:
+        interrupted = None
         for line in requests:
             request = json.loads(line)
             if "code" in request:
                 waiting.put(request)
             elif kernel and request["id"] == current:
+                interrupted = request["id"]
                 kernel.interrupt()
             else:
                 abandoned.add(request["id"])
+            if current == interrupted:
+                args = (waiting, interrupted)
+                threading.Timer(INTERRUPT_GRACE_SECONDS, warn_if_blocked, args).start()
 
     expect_packages()
     threading.Thread(target=read, daemon=True).start()

@@ -1,15 +1,18 @@
 package interpreter
 
 import (
+	"bufio"
 	"encoding/json"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 )
 
-// startPlainPython returns a function that requires the output of some code.
-func startPlainPython(t *testing.T) func(r request, code, want string) {
+// startKernel returns the input and the output of a plain kernel, and its process ID.
+func startKernel(t *testing.T) (io.Writer, io.Reader, int) {
 	if _, err := exec.LookPath("python3"); err != nil && os.Getenv("CI") != "true" {
 		t.Skip(err)
 	}
@@ -21,6 +24,12 @@ func startPlainPython(t *testing.T) func(r request, code, want string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = python.Wait() })
+	return stdin, stdout, python.Process.Pid
+}
+
+// startPlainPython returns a function that requires the output of some code.
+func startPlainPython(t *testing.T) func(r request, code, want string) {
+	stdin, stdout, _ := startKernel(t)
 	return func(r request, code, want string) {
 		t.Helper()
 		var got string
@@ -69,4 +78,44 @@ func TestPlainPythonHasDisplay(t *testing.T) {
 	expect := startPlainPython(t)
 	expect(request{}, "print('a', end='')\ndisplay([1], 'b')\ndisplay({'text/plain': 'c'}, raw=True, display_id=True)\n4", "a[1]'b'c4")
 	expect(request{}, "display = 5\ndel display\nexec('display(6)', {})", "6")
+}
+
+func TestPlainPythonTakesIndentedCode(t *testing.T) {
+	expect := startPlainPython(t)
+	expect(request{}, "\n    x = 6\n    if x:\n        x *= 7\n    x\n    ", "42")
+	expect(request{}, "# a comment\n\t%pwd\n\t!echo \"it's\"\n\t1", "it's\n1")
+	expect(request{}, "  s = '''a\nb\n   c'''\n  s", `'a\nb\n c'`)
+	expect(request{}, "  # it parses, so the string stays\n'''a\n  b'''", `'a\n  b'`)
+	expect(request{}, "  1\n   2", "  File \"<cell 5>\", line 2\n    2\nIndentationError: unexpected indent\n")
+}
+
+func TestCodeBehindAnIgnoredInterruptIsToldAndStillRuns(t *testing.T) {
+	stdin, stdout, pid := startKernel(t)
+	requests, lines := json.NewEncoder(stdin), bufio.NewScanner(stdout)
+	await := func(id, text string) {
+		t.Helper()
+		for lines.Scan() {
+			if strings.HasPrefix(lines.Text(), id+" ") && strings.Contains(lines.Text(), text) {
+				return
+			}
+		}
+		t.Fatalf("%s got no %q", id, text)
+	}
+	const stubborn = "import signal\nsignal.signal(signal.SIGINT, signal.SIG_IGN)\nprint('deaf')\nopen(%q).read()"
+	release := t.TempDir() + "/fifo"
+	if err := exec.CommandContext(t.Context(), "mkfifo", release).Run(); err != nil {
+		t.Fatal(err)
+	}
+	_ = requests.Encode(request{ID: "first", Code: new(fmt.Sprintf(stubborn, release))})
+	await("first", "deaf")
+	warning := fmt.Sprintf("interrupted but still runs. The command `kill -9 %d`", pid)
+	_ = requests.Encode(request{ID: "queued", Code: new("1")})
+	_ = requests.Encode(request{ID: "first"})
+	await("queued", warning)
+	_ = requests.Encode(request{ID: "second", Code: new("6 * 7")})
+	await("second", warning)
+	if err := os.WriteFile(release, nil, 0); err != nil {
+		t.Fatal(err)
+	}
+	await("second", `"text": "42"`)
 }
