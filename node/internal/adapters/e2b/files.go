@@ -107,9 +107,10 @@ func (c *call) stat(ctx context.Context, in *fileRequest) (object, error) {
 }
 
 func (c *call) listDir(ctx context.Context, in *fileRequest) (object, error) {
-	list, err := c.API.ListWorkspaceFiles(ctx, c.Sandbox, c.resolve(in.Path), in.Depth)
+	dir := c.resolve(in.Path)
+	list, err := c.API.ListWorkspaceFiles(ctx, c.Sandbox, dir, in.Depth)
 	if err != nil {
-		return nil, err
+		return nil, c.explainNotDirectory(ctx, dir, err)
 	}
 	if list.Truncated {
 		return nil, refuse(http.StatusBadRequest, "there are too many entries to list: use a smaller depth, or find")
@@ -119,6 +120,18 @@ func (c *call) listDir(ctx context.Context, in *fileRequest) (object, error) {
 		entries[i] = c.showEntry(e)
 	}
 	return object{"entries": entries}, nil
+}
+
+// explainNotDirectory replaces the error of a call that needs a directory, if the path is something else.
+func (c *call) explainNotDirectory(ctx context.Context, name string, cause error) error {
+	if !client.IsConflict(cause) {
+		return cause
+	}
+	e, err := c.API.StatWorkspaceFile(ctx, c.Sandbox, name)
+	if err != nil || cmp.Or(e.TargetType, e.Type) == "directory" {
+		return cause
+	}
+	return refuse(http.StatusBadRequest, fmt.Sprintf("%.1000q is not a directory", name))
 }
 
 func (c *call) makeDir(ctx context.Context, in *fileRequest) (object, error) {

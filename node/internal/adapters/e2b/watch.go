@@ -62,7 +62,7 @@ func (c *call) openWatch(ctx context.Context, in *fileRequest) (fileWatch, error
 			return new(c.showEntry(*e))
 		}
 	}
-	return w, err
+	return w, c.explainNotDirectory(ctx, dir, err)
 }
 
 func nextEvent(w fileWatch) (fileEvent, error) {
