@@ -134,7 +134,8 @@ func (s *Routes) streamLines(ctx context.Context, c *core.Call, name string, req
 	}
 	defer session.Close()
 	midLine := false
-	_, err = session.Run(ctx, req, sessions.Streams{Output: func(out client.ExecOutput) error {
+	streams := sessions.SyncStreams(ctx, req.Op)
+	streams.Output = func(out client.ExecOutput) error {
 		text := out.Stdout
 		if len(text) == 0 && (midLine || c.W.Status == 0) {
 			return nil
@@ -145,7 +146,8 @@ func (s *Routes) streamLines(ctx context.Context, c *core.Call, name string, req
 		midLine = text[len(text)-1] != '\n'
 		_, err := c.W.Write(text)
 		return cmp.Or(err, c.W.Flush())
-	}})
+	}
+	_, err = session.Run(ctx, req, streams)
 	if req.Op == sessions.OpWatch && err != nil && c.W.Status != 0 && !midLine && ctx.Err() == nil {
 		return json.NewEncoder(c.W).Encode(client.FileEvent{Error: problem.From(err).Detail})
 	}

@@ -8,6 +8,6 @@
 //
 // Any server can answer any request. Polled watchers, builds and the tokens behind signed
 // URLs live in one server's memory, and the others look them up there. Builds wait in a
-// queue, and equal ones share a run. Each watcher and run has a goroutine, which ends with the feature at the latest. No lock is held during
-// a call.
+// queue, and equal ones share a run. Each watcher and run has a goroutine, which ends with the
+// feature at the latest. No lock is held during a call of the API.
 package e2b

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/internal/lib/share"
 	"holdfast/node/internal/work/sessions"
 )
@@ -25,7 +26,7 @@ const (
 
 var (
 	errOverflow  = errors.New("changes came faster than they were read: list the directory and watch it again")
-	errNoWatcher = refuse(http.StatusNotFound, "there is no such watcher: it expired, or its server was lost")
+	errNoWatcher = refuse(http.StatusNotFound, "there is no such watcher: it ended or expired, or its server was lost")
 )
 
 type fileEvent struct {
@@ -46,13 +47,14 @@ func (e fileEvent) bytes() int {
 type fileWatch struct {
 	*client.FileWatcher
 	describe func(name string) *entry // nil unless events include entries
+	synced   func()
 }
 
 func (c *call) openWatch(ctx context.Context, in *fileRequest) (fileWatch, error) {
 	ctx = withoutLossWatch(ctx) // nobody may be reading its events
 	dir := c.resolve(in.Path)
 	files, err := c.API.WatchWorkspaceFiles(ctx, c.Sandbox, dir, in.Recursive)
-	w := fileWatch{FileWatcher: files}
+	w := fileWatch{FileWatcher: files, synced: func() {}}
 	if in.IncludeEntry {
 		w.describe = func(name string) *entry {
 			e, err := c.API.StatWorkspaceFile(ctx, c.Sandbox, strings.TrimSuffix(dir, "/")+"/"+name)
@@ -67,6 +69,10 @@ func (c *call) openWatch(ctx context.Context, in *fileRequest) (fileWatch, error
 
 func nextEvent(w fileWatch) (fileEvent, error) {
 	e, err := w.Next()
+	for err == nil && e.Type == sessions.WatchSynced {
+		w.synced()
+		e, err = w.Next()
+	}
 	if e.Type == "overflow" {
 		err = errOverflow
 	}
@@ -96,7 +102,9 @@ func (c *call) watchDir(ctx context.Context, in *fileRequest, send func(object) 
 // watcher collects events between polls. Service.mu guards it.
 type watcher struct {
 	principal, namespace, sandbox string
+	createdAt                     int64 // of the sandbox
 
+	sync   *watchSync
 	stop   func()
 	expiry *time.Timer
 	events []fileEvent
@@ -107,19 +115,34 @@ type watcher struct {
 func (c *call) createWatcher(ctx context.Context, in *fileRequest) (object, error) {
 	life, stop := context.WithCancel(c.asUser(context.Background()))
 	defer context.AfterFunc(ctx, stop)()
-	files, err := c.openWatch(sessions.WithOptions(life, sessions.OptionsOf(ctx)), in)
+	w := &watcher{principal: c.Caller.Principal, namespace: c.Namespace, sandbox: c.Sandbox, stop: stop, sync: newWatchSync()}
+	options := sessions.OptionsOf(ctx)
+	options.AwaitSync = w.sync.awaitRequest
+	files, err := c.openWatch(sessions.WithOptions(life, options), in)
 	if err != nil {
 		stop()
 		return nil, err
 	}
 	s, id := c.Service, rand.Text()
-	w := &watcher{principal: c.Caller.Principal, namespace: c.Namespace, sandbox: c.Sandbox, stop: stop}
+	files.synced = w.sync.reached
+	record, _ := s.sandboxOf(w)
+	w.createdAt = record.CreatedAt
 	if err := s.addWatcher(id, w, files); err != nil {
 		stop()
 		files.Close()
 		return nil, err
 	}
 	return object{"watcherId": id}, nil
+}
+
+func (s *Service) sandboxOf(w *watcher) (fsm.WorkspaceRecord, bool) {
+	return s.host.State.Workspace(fsm.NamespaceName(w.namespace) + "/" + w.sandbox)
+}
+
+// isOrphan reports whether a watcher's sandbox has been deleted, so that nobody can poll or stop it.
+func (s *Service) isOrphan(w *watcher) bool {
+	record, exists := s.sandboxOf(w)
+	return !exists || record.CreatedAt != w.createdAt
 }
 
 // admitWatcher returns an error unless there is space for another watcher. It requires mu.
@@ -142,13 +165,21 @@ func (s *Service) admitWatcher(w *watcher) error {
 func (s *Service) addWatcher(id string, w *watcher, files fileWatch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.removeWatchers(s.isOrphan)
+	if s.admitWatcher(w) != nil { // those that have ended, as by a pause, give way
+		s.removeWatchers(func(other *watcher) bool { return other.principal == w.principal && other.err != nil })
+	}
 	if err := s.admitWatcher(w); err != nil {
 		return err
 	}
-	s.watchers[id], w.expiry = w, time.AfterFunc(watcherIdleTimeout, func() { s.dropWatcher(id) })
+	s.watchers[id], w.expiry = w, time.AfterFunc(watcherIdleTimeout, func() { s.dropWatcher(w) })
 	s.watching.Go(func() {
 		defer files.Close()
 		for s.collect(w, files) {
+		}
+		close(w.sync.ended)
+		if s.isOrphan(w) {
+			s.dropWatcher(w)
 		}
 	})
 	return nil
@@ -168,23 +199,27 @@ func (s *Service) collect(w *watcher, files fileWatch) bool {
 	return err == nil
 }
 
-func (s *Service) dropWatcher(id string) {
+// removeWatchers ends and forgets the watchers that match. It requires mu.
+func (s *Service) removeWatchers(match func(*watcher) bool) {
+	for id, w := range s.watchers {
+		if match(w) {
+			w.stop()
+			w.expiry.Stop()
+			delete(s.watchers, id)
+		}
+	}
+}
+
+func (s *Service) dropWatcher(w *watcher) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w := s.watchers[id]; w != nil {
-		w.stop()
-		w.expiry.Stop()
-		delete(s.watchers, id)
-	}
+	s.removeWatchers(func(other *watcher) bool { return other == w })
 }
 
 func (s *Service) endWatchers(ctx context.Context) {
 	<-ctx.Done()
 	s.mu.Lock()
-	for _, w := range s.watchers {
-		w.stop()
-		w.expiry.Stop()
-	}
+	s.removeWatchers(func(*watcher) bool { return true })
 	s.watchers = nil
 	s.mu.Unlock()
 	s.watching.Wait()
@@ -206,9 +241,22 @@ var watcherLookup = lookup[watcherPoll, watcherNews]{"e2b.watcher", (*Service).p
 
 func (s *Service) pollWatcher(q watcherPoll) *watcherNews {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	w := s.watchers[q.ID]
+	s.mu.Unlock()
 	if w == nil || w.principal != q.Principal || w.namespace != q.Namespace || w.sandbox != q.Sandbox {
+		return nil
+	}
+	if q.Remove {
+		s.dropWatcher(w)
+		return &watcherNews{}
+	}
+	record, _ := s.sandboxOf(w)
+	if record.Phase() == fsm.PhaseRunning { // otherwise it sleeps or moves, and cannot respond
+		w.sync.wait()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.watchers[q.ID] == nil {
 		return nil
 	}
 	news := &watcherNews{Events: w.events}
@@ -218,11 +266,6 @@ func (s *Service) pollWatcher(q watcherPoll) *watcherNews {
 	w.events = nil
 	w.bytes = 0
 	w.expiry.Reset(watcherIdleTimeout)
-	if q.Remove {
-		w.stop()
-		w.expiry.Stop()
-		delete(s.watchers, q.ID)
-	}
 	return news
 }
 

@@ -34,6 +34,9 @@ type Options struct {
 	// request. The record has all that the workspace lost before that sandbox started.
 	// It is not asked about a request that only observes. It is asked before a stopped workspace is copied.
 	Admit func(fsm.WorkspaceRecord) error
+	// AwaitSync, if set, returns each time that a watch is to report WatchSynced, or fails once its
+	// context ends. Such a watch also reports that when it begins, unless its node or agent is older.
+	AwaitSync func(context.Context) error
 	// OneCommand gives a new workspace fsm.Spec.OneCommand, once the cluster can.
 	OneCommand bool
 	// ListCommands lists tasks with fsm.Filter.ByCommand.

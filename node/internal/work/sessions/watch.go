@@ -7,13 +7,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
 	"path"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -33,6 +31,9 @@ const (
 // temporaryPrefix starts the names under which blob.ReplaceFile writes.
 const temporaryPrefix = ".holdfast-"
 
+// WatchSynced is the type of a client.FileEvent that follows those of all changes before a request for it.
+const WatchSynced = "synced"
+
 var errStopped = errors.New("the workspace stopped")
 
 var eventTypes = map[uint32]string{
@@ -49,10 +50,22 @@ type watcher struct {
 	dirs      map[int32]string // by watch descriptor, relative to top
 	upload    uint32           // cookie of the last move of a temporary file
 	lines     *json.Encoder
+	buf       [16 << 10]byte
 }
 
-// watch writes client.FileEvent as JSON lines, and an empty one when it is ready.
-func (in *target) watch(ctx context.Context, req Request, out io.Writer) error {
+// SyncStreams returns the input of a session with ctx: a frame whenever Options.AwaitSync returns.
+func SyncStreams(ctx context.Context, op Op) Streams {
+	await := OptionsOf(ctx).AwaitSync
+	if op != OpWatch || await == nil {
+		return Streams{}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	return Streams{Input: func() (client.ExecInput, error) { return client.ExecInput{}, await(ctx) }, Interrupt: cancel}
+}
+
+// watch writes client.FileEvent as JSON lines, and an empty one when it is ready. It responds
+// to each frame of input with WatchSynced.
+func (in *target) watch(ctx context.Context, req Request, out output) error {
 	defer in.watches.Add(-1)
 	if in.watches.Add(1) > maxWatches {
 		return rpc.Errorf(rpc.CodeOverloaded, "the workspace has %d file watches, the most at one time: close some", maxWatches)
@@ -73,18 +86,24 @@ func (in *target) watch(ctx context.Context, req Request, out io.Writer) error {
 		if err := w.add(".", false); err != nil {
 			return err
 		}
-		go func() {
+		readable, err := whenReadable(events)
+		if err != nil {
+			return err
+		}
+		err = w.lines.Encode(client.FileEvent{})
+		for err == nil {
 			select {
 			case <-ctx.Done():
+				err = ctx.Err()
 			case <-in.done:
-			}
-			_ = events.SetReadDeadline(time.Unix(1, 0)) // it may be closed
-		}()
-		err = w.lines.Encode(client.FileEvent{})
-		for buf := make([]byte, 16<<10); err == nil; {
-			var n int
-			if n, err = events.Read(buf); err == nil {
-				err = w.report(buf[:n])
+				err = errStopped
+			case <-readable:
+				err = w.reportQueued()
+			case _, open := <-out.peer.input:
+				if !open { // the server has left
+					return context.Canceled
+				}
+				err = w.sync(out.peer)
 			}
 		}
 		if in.ended() {
@@ -92,6 +111,50 @@ func (in *target) watch(ctx context.Context, req Request, out io.Writer) error {
 		}
 		return err
 	})
+}
+
+// whenReadable returns a channel that gets a value now, and whenever more can be read from a file, until that is closed.
+func whenReadable(f *os.File) (<-chan struct{}, error) {
+	conn, err := f.SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	readable := make(chan struct{}, 1)
+	go func() {
+		_ = conn.Read(func(uintptr) (done bool) { // it fails once the file is closed
+			select {
+			case readable <- struct{}{}:
+			default:
+			}
+			return false
+		})
+	}()
+	return readable, nil
+}
+
+// sync responds to a frame of input.
+func (w *watcher) sync(p *peer) error {
+	if err := p.send(frame{Ack: true}); err != nil {
+		return err
+	}
+	if err := w.reportQueued(); err != nil {
+		return err
+	}
+	return w.lines.Encode(client.FileEvent{Type: WatchSynced})
+}
+
+// reportQueued reports the events that the kernel holds now, so it returns even if changes never cease.
+func (w *watcher) reportQueued() error {
+	queued, err := unix.IoctlGetUint32(w.inotify, unix.TIOCINQ)
+	for left := int(queued); err == nil && left > 0; {
+		var n int
+		n, err = unix.Read(w.inotify, w.buf[:])
+		if err == nil {
+			left -= n
+			err = w.report(w.buf[:n])
+		}
+	}
+	return err
 }
 
 // add watches a directory. What a new one holds already is reported as created.
