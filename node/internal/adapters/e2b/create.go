@@ -129,7 +129,15 @@ func (c *call) create(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	requested := plan.WorkspaceOptions
+	needsLease := hasStartCommand(*plan.Labels)
+	if needsLease {
+		plan.WorkspaceOptions = leased(requested)
+	}
 	w, err := c.launch(ctx, plan)
+	if err == nil && needsLease {
+		w, err = c.endLease(ctx, id, requested)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -3,14 +3,12 @@ package e2b
 import (
 	"context"
 	"encoding/json"
-	"maps"
 	"net/http"
 	"slices"
 	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
-	"holdfast/node/internal/framework/problem"
 )
 
 // This file creates a sandbox for requests that share an Idempotency-Key. The request that creates
@@ -23,11 +21,7 @@ const (
 	// labelCreating marks a sandbox that is not ready yet.
 	labelCreating = labelPrefix + "creating"
 
-	// creationTimeout allows for every step of a creation.
-	creationTimeout = startWait + setUpTimeout + readyTimeout + 2*cleanUpTimeout
-	// creationLease is the time to live of a sandbox that is not ready, in case its server is lost.
-	creationLease = creationTimeout + cleanUpTimeout
-	creationPoll  = 200 * time.Millisecond
+	creationPoll = 200 * time.Millisecond
 )
 
 // createOnce returns the sandbox with an ID that a key has chosen, and creates it if there is none.
@@ -101,8 +95,7 @@ func (c *call) createFirst(ctx context.Context, id string, n *newSandbox, reques
 	}
 	labels[labelCreating] = "true"
 	requested := plan.WorkspaceOptions
-	plan.TTL = new(client.Duration(creationLease))
-	plan.OnDeadline = "delete"
+	plan.WorkspaceOptions = leased(requested)
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), creationTimeout)
 	defer cancel()
@@ -114,24 +107,4 @@ func (c *call) createFirst(ctx context.Context, id string, n *newSandbox, reques
 		return sandbox{}, err // it may have taken effect, and otherwise the lease ends the sandbox
 	}
 	return c.open(ctx, w)
-}
-
-// markReady is part of the creation, so the caller needs no right to update workspaces.
-func (c *call) markReady(ctx context.Context, id string, requested client.WorkspaceOptions) (*client.Workspace, error) {
-	w, err := c.API.Workspace(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	options := fsm.WorkspaceOptions{SetLabels: true, TTL: (*time.Duration)(requested.TTL), Delete: new(requested.OnDeadline == "delete")}
-	labels := labelsOf(w)
-	for _, key := range slices.Sorted(maps.Keys(labels)) {
-		if key != labelCreating {
-			options.Labels = append(options.Labels, fsm.Label{Key: key, Value: labels[key]})
-		}
-	}
-	update := fsm.UpdateWorkspace{Key: c.Caller.Namespace + "/" + id, CreatedAt: w.CreatedAt.UnixNano(), Options: options}
-	if _, err := c.host.Propose(ctx, c.Caller.Principal, fsm.CmdUpdateWorkspace, update); err != nil {
-		return nil, &problem.From(err).Problem
-	}
-	return c.API.Workspace(ctx, id)
 }

@@ -182,7 +182,7 @@ func setUp(ctx context.Context, api *client.Client, w *client.Workspace, spec *c
 // runStartCommand runs a template's start command, unless that has happened since the
 // sandbox started, and waits for its ready command.
 func runStartCommand(ctx context.Context, api *client.Client, w *client.Workspace) error {
-	if labelsOf(w)[labelStart] == "" {
+	if !hasStartCommand(labelsOf(w)) {
 		return nil
 	}
 	env, dir := environmentOf(w), labelsOf(w)[labelDir]

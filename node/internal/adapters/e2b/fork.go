@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"holdfast/client"
@@ -48,14 +49,24 @@ func (c *call) fork(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	options := client.WorkspaceOptions{TTL: timeout, OnDeadline: source.OnDeadline}
-	var results []forkResult
+	requested := client.WorkspaceOptions{TTL: timeout, OnDeadline: source.OnDeadline}
+	options := requested
+	needsLease := hasStartCommand(labelsOf(source))
+	if needsLease {
+		options = leased(requested)
+	}
 	save := forkSavePrefix + strings.ToLower(rand.Text())
 	if body.Count > 1 {
 		defer c.deleteForkSaves(ctx, save)
 	}
-	for _, l := range c.launchForks(ctx, source, options, headers, save, body.Count) {
-		results = append(results, c.awaitFork(ctx, &l, Pass(source) != ""))
+	launches := c.launchForks(ctx, source, options, headers, save, body.Count)
+	c.awaitForks(ctx, launches, Pass(source) != "")
+	var results []forkResult
+	for _, l := range launches {
+		if l.err == nil && needsLease { // only now, or the first could end before the last is ready
+			l.workspace, l.err = c.endLease(ctx, l.name, requested)
+		}
+		results = append(results, c.openFork(ctx, l))
 	}
 	if lost := c.failForLoss(ctx); lost != nil { // the source was not copied
 		return nil, lost
@@ -115,11 +126,21 @@ func (c *call) deleteForkSaves(ctx context.Context, own string) {
 	}
 }
 
-func (c *call) awaitFork(ctx context.Context, l *launch, public bool) forkResult {
-	w, err := c.complete(ctx, l, nil, public)
+// awaitForks completes all launches at once, since each may wait for a ready command.
+func (c *call) awaitForks(ctx context.Context, launches []launch, public bool) {
+	var starts sync.WaitGroup
+	for i := range launches {
+		l := &launches[i]
+		starts.Go(func() { l.workspace, l.err = c.complete(ctx, l, nil, public) })
+	}
+	starts.Wait()
+}
+
+func (c *call) openFork(ctx context.Context, l launch) forkResult {
 	var s sandbox
+	err := l.err
 	if err == nil {
-		s, err = c.openNew(ctx, w)
+		s, err = c.openNew(ctx, l.workspace)
 	}
 	if err != nil {
 		status, message := describe(err)

@@ -118,13 +118,22 @@ func (c *call) resume(ctx context.Context, id string, timeout *client.Duration, 
 		if err != nil {
 			return nil, err
 		}
-		w, err := c.startFor(ctx, seen, timeout, filesOnly)
+		initial := timeout
+		needsLease := seen.State == "stopped" && hasStartCommand(labelsOf(seen))
+		if needsLease {
+			initial = new(max(*timeout, client.Duration(resumeLease)))
+		}
+		ownsLease := needsLease && c.wouldExtend(seen, initial)
+		if ownsLease && !c.paused(seen) { // its node has stopped it, and it keeps what was left
+			timeout = new(max(*timeout, client.Duration(seen.Deadline.Sub(c.host.ClusterTime()))))
+		}
+		w, err := c.startFor(ctx, seen, initial, filesOnly)
 		startedHere := err == nil && !w.Unchanged
 		if err == nil {
 			w, err = c.await(ctx, w)
 		}
 		if err == nil {
-			return w, runStartCommand(ctx, c.API, w)
+			return c.awaitResumed(ctx, w, timeout, ownsLease && startedHere)
 		}
 		// After a start of its own, a conflict says that the sandbox does not start.
 		if !client.IsConflict(err) || startedHere || try == resumeTries {
@@ -150,12 +159,17 @@ func (c *call) afterPause(ctx context.Context, id string) (*client.Workspace, er
 	}
 }
 
+// wouldExtend reports whether a timeout that begins now lets a sandbox run for longer.
+func (c *call) wouldExtend(w *client.Workspace, timeout *client.Duration) bool {
+	return c.paused(w) || c.endsWithin(w, timeout)
+}
+
 // startFor starts a sandbox unless it runs, and lets it live for at least the timeout.
 func (c *call) startFor(ctx context.Context, seen *client.Workspace, timeout *client.Duration, filesOnly bool) (*client.Workspace, error) {
 	ctx, cancel := lingering(ctx)
 	defer cancel()
 	start := client.WorkspaceStart{FilesOnly: filesOnly}
-	if c.paused(seen) || seen.Deadline != nil && seen.Deadline.Sub(c.host.ClusterTime()) < time.Duration(*timeout) {
+	if c.wouldExtend(seen, timeout) {
 		start.TTL = timeout
 	}
 	w, err := c.API.StartWorkspace(ctx, seen.Name, start)
