@@ -15,6 +15,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"holdfast/node/api/internal/core"
 )
 
 // Handshakes bound what clients that connect can make a node do before they
@@ -184,7 +186,7 @@ func (l *tlsListener) run() {
 			l.deliver(nil, err) // http.Server pauses when descriptors are short, and asks again
 			continue
 		}
-		h := &handshaking{Conn: c, l: l, at: time.Now()}
+		h := &handshaking{Conn: &core.PausableConn{Conn: c}, l: l, at: time.Now()}
 		if !l.enter(h) {
 			_ = c.Close()
 			return
@@ -357,6 +359,9 @@ func (h *handshaking) spokenLocked() {
 		h.place = nil
 	}
 }
+
+// NetConn is for core.WithConn.
+func (h *handshaking) NetConn() net.Conn { return h.Conn }
 
 // Read waits for the client: nothing is computed meanwhile.
 func (h *handshaking) Read(b []byte) (int, error) {

@@ -39,15 +39,20 @@ func NewHTTPServer(h http.Handler, logger hclog.Logger, connContext func(context
 			// There are no pings, because a client that reads only during a request, such
 			// as Python's httpx, does not answer them. TCP keep-alive finds a dead peer.
 			// Bytes that cannot be written for so long end the connection,
-			// also where no handler is writing.
+			// also where no handler is writing. See core.PausableConn for the exception.
 			WriteByteTimeout: core.OutageTimeout,
 			// What a stream or connection may send before the handler reads. The SDK relies
 			// on their ratio: see streamsPerPool in package client.
 			MaxReceiveBufferPerStream:     1 << 20,
 			MaxReceiveBufferPerConnection: 4 << 20,
 		},
-		ErrorLog:    log.New(logger.StandardWriter(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}), "", 0),
-		ConnContext: connContext,
+		ErrorLog: log.New(logger.StandardWriter(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}), "", 0),
+		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
+			if connContext != nil {
+				ctx = connContext(ctx, conn)
+			}
+			return core.WithConn(ctx, conn)
+		},
 
 		DisableGeneralOptionsHandler: true, // it would respond without the security headers
 	}

@@ -66,6 +66,7 @@ type Response struct {
 	Status     int
 	failed     bool // a write failed: the caller is gone
 
+	conn   *PausableConn          // may be nil
 	budget *share.Budget          // may be nil
 	cutoff atomic.Pointer[cutoff] // while the handler of a long request runs
 }

@@ -9,5 +9,5 @@
 // documents that strictjson refuses.
 //
 // Goroutines: one pipeline.Watch per long request, which ends before its handler does.
-// Locks: Slots.mu and IdleReader.mu, neither taken under the other.
+// Locks: Slots.mu, IdleReader.mu and PausableConn.mu, none taken under another.
 package core

@@ -11,7 +11,9 @@ import (
 // its namespace's share. The usual timeout applies again once ctx ends, or the handler calls end, as it must.
 func (w *Response) AllowPauses(ctx context.Context, limit time.Duration) (end func()) {
 	usual := w.swapTimeout(limit)
+	w.conn.allowPauses(w, limit)
 	restore := sync.OnceFunc(func() {
+		w.conn.forbidPauses(w)
 		w.swapTimeout(usual)
 		w.extend()
 	})

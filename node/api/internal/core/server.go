@@ -110,6 +110,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		id: s.next.Add(1), started: s.Now(), Op: s.unknown,
 		W: &Response{ResponseWriter: w, Controller: http.NewResponseController(w), Now: s.Now, timeout: s.Limits.WriteTimeout, budget: s.Buffers},
 	}
+	c.W.conn = sharedConn(r)
+	c.W.conn.beginRequest()
+	defer c.W.conn.endRequest()
 	c.R = r.WithContext(withCall(r.Context(), c))
 	if r.ContentLength < 0 {
 		c.R.Body = &unsizedBody{ReadCloser: r.Body}
