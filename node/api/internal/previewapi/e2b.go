@@ -19,8 +19,17 @@ import (
 	"holdfast/sandbox"
 )
 
-// e2bBodyIdle outlasts the pauses between the keep-alives of an SDK's input stream.
-const e2bBodyIdle = 2 * time.Minute
+const (
+	// e2bBodyIdle outlasts the pauses between the keep-alives of an SDK's input stream.
+	e2bBodyIdle = 2 * time.Minute
+	// e2bPause is how long a program may leave the handle of a command or a watcher unread.
+	e2bPause = 24 * time.Hour
+
+	// The bounds of what is discarded of a refused request's body.
+	e2bDiscardBytes   = 256 << 20
+	e2bDiscardIdle    = 5 * time.Second
+	e2bDiscardTimeout = 30 * time.Second // the SDKs give up after a minute
+)
 
 func (s *Routes) registerE2B(server *core.Server) {
 	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
@@ -94,8 +103,21 @@ func refuseE2B(c *core.Call, p *problem.Error) bool {
 	if e2b.IsSignedURL(c.R) && p.Status == http.StatusUnauthorized {
 		message = p.Detail // programs compare the whole message with E2B's
 	}
+	if c.Principal != "" {
+		c.Slot.Leave()
+		discardBody(c)
+	}
 	e2b.WriteError(c.W, p.Status, message)
 	return true
+}
+
+// discardBody precedes an error. Python's httpx reads no response until it has sent the whole
+// request, and over HTTP/2 it can send only as much as the handler reads.
+func discardBody(c *core.Call) {
+	body := c.IdleBody(e2bDiscardIdle)
+	defer body.Done()
+	defer time.AfterFunc(e2bDiscardTimeout, body.End).Stop()
+	_, _ = io.CopyN(io.Discard, body, e2bDiscardBytes) // the error is sent anyway
 }
 
 type e2bInput struct {
@@ -106,7 +128,9 @@ func (s *Routes) serveE2B(ctx context.Context, c *core.Call, _ *e2bInput) (_ *co
 	svc := s.e2b
 	req := e2b.Request{
 		Caller: c.Caller, Domain: strings.TrimSuffix(previewDomain.Get(s.state), ":443"), MaxShare: previewMaxShare.Get(s.state),
-		Defaults: s.addSandboxDefaults,
+		Defaults:    s.addSandboxDefaults,
+		DiscardBody: func() { discardBody(c) },
+		AllowPauses: func() func() { return c.W.AllowPauses(ctx, e2bPause) },
 		Template: func(ctx context.Context, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error) {
 			return s.workspaces.UseTemplate(ctx, c.Caller, name, customize)
 		},

@@ -157,16 +157,6 @@ func (c *call) rejoin(ctx context.Context, in *processRequest, send func(object)
 	return c.follow(ctx, p, p.OutputBytes, "", send)
 }
 
-// output sends what is written to it as one kind of data.
-type output struct {
-	kind string
-	send func(object) error
-}
-
-func (o output) Write(p []byte) (int, error) {
-	return len(p), o.send(processEvent("data", object{o.kind: p}))
-}
-
 func (c *call) follow(ctx context.Context, p *client.Process, offset int64, warning string, send func(object) error) error {
 	if err := send(processEvent("start", object{"pid": p.PID})); err != nil {
 		return err
@@ -182,9 +172,7 @@ func (c *call) follow(ctx context.Context, p *client.Process, offset int64, warn
 		_, err := fmt.Fprint(stderr, text)
 		return err
 	})
-	r, err := c.API.AttachProcess(ctx, c.Sandbox, p.ID, client.AttachOptions{Offset: offset, Stdout: stdout, Stderr: stderr, Dropped: func(n int64) {
-		fmt.Fprintf(stderr, "holdfast: %d bytes of output were dropped\n", n)
-	}})
+	r, err := c.attach(ctx, p.ID, offset, stdout, stderr)
 	if client.IsNotFound(err) { // where the sandbox runs now
 		r, err = nil, nil
 	}

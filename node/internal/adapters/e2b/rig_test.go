@@ -50,6 +50,8 @@ func newRig(t *testing.T) *rig {
 	}
 	t.Cleanup(api.Close)
 	r.request = Request{Caller: &pipeline.Caller{Principal: "ann", Namespace: "default"}, API: api}
+	r.request.DiscardBody = func() {}
+	r.request.AllowPauses = func() func() { return func() {} }
 	r.box = client.Workspace{Name: "box", State: "running", Runtime: client.RuntimeGVisor, Labels: &client.WorkspaceLabels{labelDir: home}}
 	r.handle("GET /v1/workspaces/box", func(*http.Request) any { return r.box })
 	r.handle("GET /v1/workspaces/{name}/wait", func(req *http.Request) any {

@@ -77,6 +77,7 @@ func unary[In any](mux *router, path string, method func(*call, context.Context,
 // streaming adds a method with a stream of responses, which gets keepAlive while it is silent.
 func streaming[In any](mux *router, path string, keepAlive object, method func(*call, context.Context, *In, func(object) error) error) {
 	serve := func(ctx context.Context, in *In, stream *connect.ServerStream[object]) error {
+		defer callOf(ctx).AllowPauses()() // the synchronous Python SDK reads only when its program waits
 		// The first message must be the method's, and starts the timer.
 		out := &keptAlive[object]{filler: keepAlive, interval: keepAliveInterval, write: func(message object) error { return stream.Send(&message) }}
 		defer out.close()

@@ -71,6 +71,10 @@ type Request struct {
 	// Template returns the files and spec of a template or snapshot, and whether its ports are public.
 	// All changes to the spec belong in customize, so that Template can judge the result.
 	Template func(ctx context.Context, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error)
+	// DiscardBody reads a bounded part of what is left of the request's body.
+	DiscardBody func()
+	// AllowPauses lets the client stop reading the response for a long time, until end.
+	AllowPauses func() (end func())
 }
 
 // call is a request in progress.
@@ -125,6 +129,7 @@ func routes() *router {
 			}
 			if err != nil {
 				status, message := describe(err)
+				c.DiscardBody()
 				WriteError(w, status, message)
 			} else if response != nil {
 				writeJSON(w, status, response)
