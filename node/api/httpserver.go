@@ -16,6 +16,12 @@ import (
 // balancers reuse a connection, so that they close it first.
 const idleConnectionTimeout = 11 * time.Minute
 
+// maxStreams bounds the requests on one HTTP/2 connection, each of which costs a goroutine before any
+// of our limits is asked. Some clients queue further ones rather than open another connection, so it
+// is nearly all the long requests that a principal may have on the smallest server. More would turn
+// that wait into a refusal.
+const maxStreams = 960
+
 // NewHTTPServer makes the server for a handler of New, with every wait of a
 // slow or silent client bounded. Bodies and answers have deadlines per
 // operation, set by the handler: a server-wide one would end streams.
@@ -34,8 +40,7 @@ func NewHTTPServer(h http.Handler, logger hclog.Logger, connContext func(context
 		MaxHeaderBytes:    16 << 10,
 		Protocols:         protocols,
 		HTTP2: &http.HTTP2Config{
-			// A stream costs a goroutine before any of our limits is asked.
-			MaxConcurrentStreams: 256,
+			MaxConcurrentStreams: maxStreams,
 			// There are no pings, because a client that reads only during a request, such
 			// as Python's httpx, does not answer them. TCP keep-alive finds a dead peer.
 			// Bytes that cannot be written for so long end the connection,

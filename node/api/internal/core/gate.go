@@ -64,7 +64,7 @@ func (s *Server) check(c *Call) *problem.Error {
 			c.Slot.Leave()
 			c.Slot = long
 			// What is left for brief claims lets a stop through, however busy its namespace is.
-			p = c.Slot.Own(c.Principal, share.Claim{Namespace: c.tenant(true), Lasting: c.Op.Session != 0 || !c.Op.Mutation})
+			p = c.ownLongSlot(share.Claim{Namespace: c.tenant(true), Lasting: c.Op.Session != 0 || !c.Op.Mutation})
 		}
 		if p != nil {
 			return p

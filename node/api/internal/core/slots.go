@@ -1,6 +1,7 @@
 package core
 
 import (
+	"context"
 	"sync"
 
 	"holdfast/client"
@@ -55,14 +56,34 @@ func (t *Slot) Own(principal string, tenant share.Claim) *problem.Error {
 	if s.owned[principal] >= quarter {
 		return problem.New(client.CodeOverloaded, "this node has %d %s from %s in flight, the limit for one principal: wait for some to finish, or use more nodes", quarter, s.kind, principal)
 	}
-	release, err := s.tenants.TryTake(tenant)
+	if p := t.charge(tenant); p != nil {
+		return p
+	}
+	s.owned[principal]++
+	t.owner = principal
+	return nil
+}
+
+func (t *Slot) charge(tenant share.Claim) *problem.Error {
+	release, err := t.of.tenants.TryTake(tenant)
 	if err != nil {
 		return problem.Overloaded(err)
 	}
 	t.release = release
-	s.owned[principal]++
-	t.owner = principal
 	return nil
+}
+
+type stepsKey struct{}
+
+// WithSteps returns a context for the requests that a long request makes within this process.
+// They count against their namespace's share, but not once more against their principal's.
+func WithSteps(ctx context.Context) context.Context { return context.WithValue(ctx, stepsKey{}, true) }
+
+func (c *Call) ownLongSlot(tenant share.Claim) *problem.Error {
+	if c.R.Context().Value(stepsKey{}) != nil {
+		return c.Slot.charge(tenant)
+	}
+	return c.Slot.Own(c.Principal, tenant)
 }
 
 // Leave gives the slot back. Once is enough.
@@ -76,9 +97,11 @@ func (t *Slot) Leave() {
 	s.taken--
 	if t.release != nil {
 		t.release()
-		if s.owned[t.owner]--; s.owned[t.owner] == 0 {
-			delete(s.owned, t.owner)
-		}
+	}
+	if s.owned[t.owner] > 1 {
+		s.owned[t.owner]--
+	} else {
+		delete(s.owned, t.owner)
 	}
 	*t = Slot{}
 }

@@ -144,7 +144,7 @@ func (s *Routes) serveE2B(ctx context.Context, c *core.Call, _ *e2bInput) (_ *co
 		s.refuse(c, problem.From(err))
 		return nil, nil
 	}
-	r := c.R.WithContext(ctx)
+	r := c.R.WithContext(core.WithSteps(ctx))
 	r.Body = io.NopCloser(pausingBody{c.IdleBody(e2bBodyIdle)})
 	svc.Serve(streamable{core.Flushable{Response: c.W}}, r, req)
 	return nil, nil
