@@ -23,9 +23,14 @@ const watchEvery = 2 * time.Second
 var awaitPace = poll.Pace{Min: 100 * time.Millisecond}
 
 // Feature is a node's Prober.
-var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Prober, error) { return newProber(h.Outcomes), nil })
+var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Prober, error) {
+	p := newProber(h.Outcomes)
+	h.RPC.Handle(methodHasPaths, p.answerHasPaths)
+	return p, nil
+})
 
-// Hook waits for an attempt's host mounts to respond, and watches those of one that starts.
+// Hook waits for an attempt's host mounts to respond, postpones it if only other nodes have
+// them, and watches those of one that starts.
 func Hook(ctx context.Context, a *attempt.Attempt) error {
 	if a.Host == nil || len(a.Spec.Mounts) == 0 {
 		return nil
@@ -44,6 +49,9 @@ func Hook(ctx context.Context, a *attempt.Attempt) error {
 		if err != nil {
 			return err
 		}
+	}
+	if err := p.leaveToOthers(ctx, a); err != nil {
+		return err
 	}
 	p.watch(a, mounts)
 	return nil

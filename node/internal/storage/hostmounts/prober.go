@@ -42,7 +42,7 @@ type mount struct {
 // Prober finds out whether file systems respond.
 type Prober struct {
 	outcomes *outcome.Tracker
-	touch    func(path string) // may hang
+	touch    func(path string) (missing bool) // may hang
 
 	mu       sync.Mutex
 	inFlight map[mount]*probe
@@ -51,6 +51,7 @@ type Prober struct {
 type probe struct {
 	path       string
 	done, hung chan struct{}
+	missing    bool // once it is done
 }
 
 func newProber(outcomes *outcome.Tracker) *Prober {
@@ -58,8 +59,8 @@ func newProber(outcomes *outcome.Tracker) *Prober {
 }
 
 // touch makes the calls that starting a sandbox makes. statfs is never served from a cache.
-// Errors are left to that start, which explains them.
-func touch(path string) {
+// Other errors than a missing path are left to that start, which explains them.
+func touch(path string) (missing bool) {
 	// O_DIRECTORY triggers an automount.
 	how := &unix.OpenHow{Flags: unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS}
 	fd, err := unix.Openat2(unix.AT_FDCWD, path, how)
@@ -68,11 +69,12 @@ func touch(path string) {
 		fd, err = unix.Openat2(unix.AT_FDCWD, path, how)
 	}
 	if err != nil {
-		return
+		return errors.Is(err, unix.ENOENT)
 	}
 	defer unix.Close(fd)
 	_ = unix.Fstat(fd, new(unix.Stat_t))
 	_ = unix.Fstatfs(fd, new(unix.Statfs_t))
+	return false
 }
 
 // hostMounts lists the mounts without a call into any of them. If that fails, all paths count as one.
@@ -98,20 +100,26 @@ func mountOf(path string, mounts []mount) mount {
 
 // check returns nil once a path has responded, and otherwise errHung or the context's error.
 func (p *Prober) check(ctx context.Context, m mount, path string) error {
+	_, err := p.lookUp(ctx, m, path)
+	return err
+}
+
+// lookUp is check, and also reports whether the path does not exist.
+func (p *Prober) lookUp(ctx context.Context, m mount, path string) (missing bool, _ error) {
 	for {
 		current := p.join(m, path)
 		if current == nil {
-			return errHung
+			return false, errHung
 		}
 		select {
 		case <-current.done:
 		case <-current.hung:
-			return errHung
+			return false, errHung
 		case <-ctx.Done():
-			return ctx.Err()
+			return false, ctx.Err()
 		}
 		if current.path == path {
-			return nil
+			return current.missing, nil
 		}
 	}
 }
@@ -133,7 +141,7 @@ func (p *Prober) run(m mount, current *probe) {
 		p.outcomes.Report(Responding, m.point, fmt.Errorf("%s %w", m.point, errHung))
 		close(current.hung)
 	})
-	p.touch(current.path)
+	current.missing = p.touch(current.path)
 	if inTime := overdue.Stop(); !inTime {
 		<-current.hung
 	}

@@ -27,11 +27,12 @@ func TestHungMountHoldsOneThreadAndNothingElse(t *testing.T) {
 		p := newProber(outcomes)
 		back := make(chan struct{})
 		var stuck atomic.Int32
-		p.touch = func(path string) {
+		p.touch = func(path string) bool {
 			if strings.HasPrefix(path, "/lab") {
 				stuck.Add(1)
 				<-back
 			}
+			return false
 		}
 		lab, began := mount{id: 2, point: "/lab"}, time.Now()
 		for i := range 100 {
@@ -63,9 +64,10 @@ func TestStuckProbesAreBounded(t *testing.T) {
 		back := make(chan struct{})
 		defer close(back)
 		var stuck atomic.Int32
-		p.touch = func(string) {
+		p.touch = func(string) bool {
 			stuck.Add(1)
 			<-back
+			return false
 		}
 		for id := range 2 * maxProbes {
 			if err := p.check(t.Context(), mount{id: id, point: "/lab"}, "/lab"); !errors.Is(err, errHung) {

@@ -14,10 +14,11 @@ func TestHungSubmountsDelayOnlyTheFirstTask(t *testing.T) {
 		p := submountProber{newProber(nil), make(chan struct{}, 4)}
 		back := make(chan struct{})
 		defer close(back)
-		p.touch = func(path string) {
+		p.touch = func(path string) bool {
 			if path != "/proj/well" {
 				<-back
 			}
+			return false
 		}
 		var mounts []mount
 		for id, point := range []string{"/home", "/proj", "/proj/well", "/proj/hung", "/proj/idle", "/projects"} {
