@@ -84,9 +84,20 @@ type Job struct {
 	Held        bool       `json:"held,omitempty" doc:"An unfinished step starts no tasks until the job is released"`
 	ReusedFrom  string     `json:"reused_from,omitempty" doc:"The job that it was submitted to reuse"`
 
+	WaitingFor *WaitReason `json:"waiting_for,omitempty" doc:"Why an unfinished job has no running task"`
+	SlurmFiles *SlurmFiles `json:"slurm_files,omitempty" doc:"Of a Slurm job's first failed task, for a caller who may see it; omitted from lists"`
+
 	Warnings []string `json:"warnings,omitempty" doc:"What may keep a step from starting, what a retry does to other results, the warnings of tasks that succeeded, nodes on which failures gather, and stale steps; omitted from lists"`
 
 	Joins []JobJoin `json:"joins,omitempty" doc:"Only in the response to a submission: how its steps are joined by key"`
+}
+
+// SlurmFiles says where a task of a Slurm job has written on its node.
+type SlurmFiles struct {
+	Task      string `json:"task"`
+	Directory string `json:"directory" doc:"Its working directory"`
+	Stdout    string `json:"stdout,omitempty" doc:"Its log file"`
+	Stderr    string `json:"stderr,omitempty" doc:"The file for its errors, if they have their own"`
 }
 
 // Terminal reports whether the job has finished. Only a retry changes it then.

@@ -221,9 +221,18 @@ func jobListCmd(a *cli.App) *cobra.Command {
 	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, _ []string) (*client.JobList, error) {
 		return cl.Jobs(ctx, f)
 	}, func(l *client.JobList) {
-		t := a.Table("ID", "NAME", "STATE", "TASKS", "SUBMITTED")
+		columns := []string{"ID", "NAME", "STATE", "TASKS", "SUBMITTED"}
+		someWait := slices.ContainsFunc(l.Jobs, func(j client.Job) bool { return j.WaitingFor != nil })
+		if someWait {
+			columns = append(columns, "WAITS")
+		}
+		t := a.Table(columns...)
 		for _, j := range l.Jobs {
-			t.Row(j.ID, j.Name, stateWithHold(j.State, j.Held), taskCounts(j.Tasks), cli.Stamp(&j.SubmittedAt))
+			row := []string{j.ID, j.Name, stateWithHold(j.State, j.Held), taskCounts(j.Tasks), cli.Stamp(&j.SubmittedAt), ""}
+			if why := j.WaitingFor; why != nil {
+				row[len(row)-1] = why.Code + ": " + why.Text
+			}
+			t.Row(row[:len(columns)]...)
 		}
 		t.PrintThings(a.Out)
 		if l.Cursor != "" {

@@ -240,7 +240,7 @@ func (s *Routes) listJobs(ctx context.Context, c *core.Call, in *listJobsInput) 
 	if err != nil {
 		return nil, err
 	}
-	list, err := s.manager.List(ctx, manager.Query{Namespace: c.Namespace, State: in.State, Schedule: in.Schedule, Search: in.Search, Limit: in.Limit, Cursor: in.Cursor})
+	list, err := s.manager.List(ctx, c.Caller, manager.Query{Namespace: c.Namespace, State: in.State, Schedule: in.Schedule, Search: in.Search, Limit: in.Limit, Cursor: in.Cursor})
 	return &core.Reply[client.JobList]{Freshness: fresh, Body: list}, err
 }
 

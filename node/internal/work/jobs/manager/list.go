@@ -6,6 +6,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 )
 
@@ -32,7 +33,7 @@ func (q *Query) matches(j *fsm.Job) bool {
 }
 
 // List returns a page of jobs, newest first.
-func (m *Manager) List(ctx context.Context, q Query) (client.JobList, error) {
+func (m *Manager) List(ctx context.Context, c *pipeline.Caller, q Query) (client.JobList, error) {
 	list := client.JobList{Jobs: []client.Job{}}
 	if q.Cursor != "" && !jobKey.MatchString(q.Cursor) {
 		return list, problem.InvalidAt("query.cursor", "is not the cursor of a page of jobs: pass it unchanged, or leave it out for the first page")
@@ -50,7 +51,9 @@ func (m *Manager) List(ctx context.Context, q Query) (client.JobList, error) {
 		if err := reserve(ctx, int64(ShownCopies*ShownBytes(&j))); err != nil {
 			return list, err
 		}
-		list.Jobs = append(list.Jobs, m.Summary(j, running))
+		job := m.Summary(j, running)
+		job.WaitingFor = whyJobWaits(&job, func(step int) *client.WaitReason { return m.whyStepWaitsInList(c, &j, step) })
+		list.Jobs = append(list.Jobs, job)
 		last = j.ID.Key()
 		bytes += ShownBytes(&j)
 	}

@@ -33,7 +33,7 @@ func TestListFiltersBeforeItPages(t *testing.T) {
 		q.Namespace = cmp.Or(q.Namespace, fsm.DefaultNamespace)
 		q.Limit = 2
 		for i, want := range c.pages {
-			page, err := r.List(t.Context(), q)
+			page, err := r.List(t.Context(), r.caller, q)
 			if err != nil {
 				t.Fatalf("%s, page %d: %v", name, i+1, err)
 			}
@@ -55,9 +55,28 @@ func TestListRefusesWhatIsNoCursor(t *testing.T) {
 	j := r.submitJob(t, client.JobSpec{Steps: []client.StepSpec{step("a", nil)}})
 	cursor := j.ID.Key()
 	for _, bad := range []string{"xyz", "6", j.ID.String(), cursor[:15], cursor[:15] + "g", "0" + cursor[1:]} {
-		_, err := r.List(t.Context(), Query{Namespace: fsm.DefaultNamespace, Limit: 2, Cursor: bad})
+		_, err := r.List(t.Context(), r.caller, Query{Namespace: fsm.DefaultNamespace, Limit: 2, Cursor: bad})
 		if err == nil || problem.From(err).Code() != client.CodeInvalid {
 			t.Errorf("%q: got %v", bad, err)
 		}
+	}
+}
+
+func TestListSaysWhyAJobHasNoRunningTask(t *testing.T) {
+	r := newRig(t)
+	first := r.submitJob(t, client.JobSpec{Steps: []client.StepSpec{step("a", nil)}})
+	r.submitJob(t, client.JobSpec{Steps: []client.StepSpec{step("b", func(s *client.StepSpec) { s.Needs = []string{first.ID.String()} })}})
+	cancelled := r.submitJob(t, client.JobSpec{Steps: []client.StepSpec{step("c", nil)}})
+	r.state.Must(fsm.CmdCancelJob, fsm.JobRef{ID: cancelled.ID})
+	page, err := r.List(t.Context(), r.signIn(t, "bob"), Query{Namespace: fsm.DefaultNamespace, Limit: 3})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended, waiting, queued := page.Jobs[0], page.Jobs[1], page.Jobs[2]
+	if ended.WaitingFor != nil || !waiting.WaitingFor.Is(client.WaitNeeds) {
+		t.Errorf("the cancelled job waits for %+v, and the dependent for %+v", ended.WaitingFor, waiting.WaitingFor)
+	}
+	if queued.State != "running" || !queued.WaitingFor.Is(client.WaitNoNode, client.WaitTurn) {
+		t.Errorf("the job with a queued task is %s, and waits for %+v", queued.State, queued.WaitingFor)
 	}
 }

@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -42,7 +43,43 @@ func (m *Manager) Show(ctx context.Context, c *pipeline.Caller, j fsm.Job) clien
 			break // each costs a call to another node
 		}
 	}
+	out.WaitingFor = whyJobWaits(&out, func(step int) *client.WaitReason { return out.Steps[step].WaitingFor })
+	if jobs.SeesTasks(m.Host, c, &j) {
+		out.SlurmFiles = m.failedSlurmFiles(&j)
+	}
 	return out
+}
+
+// whyJobWaits returns nil if a job has ended or has a running task. It prefers a step that has
+// begun, whose reason it asks for, because the later ones only wait for that.
+func whyJobWaits(job *client.Job, ofBegunStep func(step int) *client.WaitReason) *client.WaitReason {
+	if job.Terminal() || job.Tasks.Running > 0 {
+		return nil
+	}
+	var first *client.WaitReason
+	for i, step := range job.Steps {
+		if step.State == fsm.Running.String() {
+			if why := cmp.Or(ofBegunStep(i), step.WaitingFor); why != nil {
+				return why
+			}
+		}
+		if first == nil || first.Is(client.WaitNeeds) && !step.WaitingFor.Is(client.WaitNeeds) {
+			first = cmp.Or(step.WaitingFor, first)
+		}
+	}
+	return first
+}
+
+// whyStepWaitsInList is whyStepWaits for many jobs at once, as waiting.ReasonInList is.
+func (m *Manager) whyStepWaitsInList(c *pipeline.Caller, j *fsm.Job, step int) *client.WaitReason {
+	task, found := m.Host.State.Task(m.firstUnfinished(j, step))
+	switch {
+	case !found:
+		return nil
+	case !jobs.SeesTasks(m.Host, c, j):
+		return waiting.ForShape(m.Host.State, task.Shape)
+	}
+	return waiting.ReasonInList(m.Host, task)
 }
 
 // busyCodes are no news about a step that has running tasks.

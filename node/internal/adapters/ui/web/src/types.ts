@@ -165,6 +165,8 @@ export interface Job {
   steps: JobStep[];
   schedule?: string;
   held?: boolean;
+  waiting_for?: { code: string; text: string };
+  slurm_files?: { task: string; directory: string; stdout?: string; stderr?: string };
   warnings?: string[];
   submitted_at: string;
   finished_at?: string;

@@ -26,3 +26,24 @@ test("a job shows its steps' sizes, a timeline, and which tasks it has reused", 
   await inspect(page, "phone-job-usage");
   assertNoErrors();
 });
+
+test("a job whose tasks all wait is queued, and says why", async () => {
+  const constraints = [{ key: "nowhere", op: "exists" }];
+  const { id } = await admin("POST", "jobs", { name: "stuck", steps: [{ ...shell("main", "true"), constraints }] });
+  await visit(page, "jobs");
+  await see(page, /stuckqueued.*nowhere/, "tr");
+  await inspect(page, "jobs-queued");
+  await visit(page, `jobs/${id}`);
+  await see(page, /mainqueued.*nowhere/, "tr");
+  assertNoErrors();
+});
+
+test("a failed Slurm job shows its directory and log file", async () => {
+  const slurm = { labels: { "slurm.partition": "batch" }, work_dir: "/usr", env: { SLURM_JOB_STDOUT: "slurm-%j.out" } };
+  const { id } = await admin("POST", "jobs", { steps: [{ ...shell("main", "exit 1"), ...slurm }] });
+  await admin("GET", `jobs/${id}/wait`);
+  await visit(page, `jobs/${id}`);
+  await see(page, new RegExp(`Directory/usrLog file/usr/slurm-${id.slice(1)}.out`), ".facts");
+  await inspect(page, "job-slurm-files");
+  assertNoErrors();
+});

@@ -1,6 +1,6 @@
 import { useEffect, useRef } from "preact/hooks";
 import { useCan } from "../access";
-import { Badge, Card, Elapsed, Loaded, Notice, Page, Time } from "../components/basics";
+import { Badge, Card, Elapsed, Facts, Loaded, Notice, Page, Time } from "../components/basics";
 import { Ask } from "../components/dialog";
 import { Failure } from "../components/failure";
 import type { Field } from "../components/form";
@@ -21,7 +21,22 @@ const filters: Field[] = [
   { name: "schedule", label: "Schedule", placeholder: "exact name" },
 ];
 
-const shownState = (job: Job) => (job.held ? "held" : job.state);
+/** The API calls a job or a step "running" as soon as it has tasks, even if they all wait. */
+const progressOf = ({ state, tasks }: Job | JobStep) =>
+  state === "running" && !tasks.running && tasks.pending > 0 ? "queued" : state;
+
+const shownState = (job: Job) => (job.held ? "held" : progressOf(job));
+
+const waits = (job: Job) => ["waiting", "queued"].includes(progressOf(job));
+
+function SlurmFiles({ of: { task, directory, stdout, stderr } }: { of: NonNullable<Job["slurm_files"]> }) {
+  const file = (path?: string) => path && <code>{path}</code>;
+  return (
+    <Card title="Files" note={`Of the failed task ${task}, on the nodes' file system`}>
+      <Facts of={{ Directory: file(directory), "Log file": file(stdout), "Error file": file(stderr) }} />
+    </Card>
+  );
+}
 
 export function Jobs() {
   const list = useLive<{ jobs: Job[]; cursor?: string }>(
@@ -55,12 +70,21 @@ export function Jobs() {
                       <span class="id">{j.id}</span> {j.name}
                     </a>
                   ),
-                  State: (j) => <Badge of={shownState(j)} />,
+                  State: (j) => (
+                    <>
+                      <Badge of={shownState(j)} />
+                      {j.waiting_for && (
+                        <small class="clip" title={j.waiting_for.text}>
+                          {j.waiting_for.text}
+                        </small>
+                      )}
+                    </>
+                  ),
                   Progress: (j) => <Progress of={j.tasks} />,
                   Owner: (j) => <Name of={j.owner} />,
                   Schedule: (j) => j.schedule,
                   Submitted: (j) => <Time at={j.submitted_at} />,
-                  Duration: (j) => <Elapsed from={j.submitted_at} to={j.finished_at} />,
+                  Duration: (j) => !waits(j) && <Elapsed from={j.submitted_at} to={j.finished_at} />,
                 }}
               />
               <Pager next={d.cursor} />
@@ -200,8 +224,12 @@ export function JobPage({ id }: { id: string }) {
               title="Steps"
               note={
                 <>
-                  Submitted <Time at={j.submitted_at} /> by <Name of={j.owner} />, {j.finished_at ? "took" : "running for"}{" "}
-                  <Elapsed from={j.submitted_at} to={j.finished_at} />
+                  Submitted <Time at={j.submitted_at} /> by <Name of={j.owner} />
+                  {!waits(j) && (
+                    <>
+                      , {j.finished_at ? "took" : "running for"} <Elapsed from={j.submitted_at} to={j.finished_at} />
+                    </>
+                  )}
                 </>
               }
             >
@@ -213,7 +241,7 @@ export function JobPage({ id }: { id: string }) {
                   Step: stepName,
                   State: (s) => (
                     <>
-                      <Badge of={s.state} />
+                      <Badge of={progressOf(s)} />
                       <small>{s.reason}</small>
                     </>
                   ),
@@ -229,6 +257,7 @@ export function JobPage({ id }: { id: string }) {
                 }}
               />
             </Card>
+            {j.slurm_files && <SlurmFiles of={j.slurm_files} />}
             {can("get-task", j.owner) && <JobUsage job={j} />}
             <JobTasks job={j} />
           </>
