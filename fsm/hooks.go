@@ -37,6 +37,12 @@ func (m *machine) onReport(t *task, result *AttemptResult) {
 	m.chargeAttempt(t, result)
 }
 
+// onLateResult is onReport for an attempt that has been declared lost, and whose reservation has been charged.
+func (m *machine) onLateResult(t *task, result *AttemptResult) {
+	result.Volumes = m.volumeUsesOf(t)
+	m.chargeLateReport(t.id, result)
+}
+
 // onSuccess follows an attempt that exited with 0, before its task finishes.
 func (m *machine) onSuccess(t *task) {
 	m.noteOwnerSuccess(t)

@@ -302,3 +302,6 @@ const (
 
 // ExtraGroupsLevel is the feature level of User.ExtraHostGroups.
 const ExtraGroupsLevel = 13
+
+// StoredResultsLevel is the feature level of ReportStored.
+const StoredResultsLevel = 13

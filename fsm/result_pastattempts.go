@@ -106,6 +106,20 @@ func (m *machine) latestIsPast(t *task) bool {
 	return found && len(h.Attempts) > 0 && h.Attempts[len(h.Attempts)-1].Attempt == t.attempt
 }
 
+// dropLatestPastAttempt is for an attempt that turns out not to have been lost.
+func (m *machine) dropLatestPastAttempt(t *task) {
+	if !m.latestIsPast(t) {
+		return
+	}
+	h, _ := attemptHistories.Get(m, t.id.String())
+	h.Attempts = h.Attempts[:len(h.Attempts)-1]
+	if len(h.Attempts) == 0 && h.Restores+h.Requeues == 0 {
+		attemptHistories.Delete(m, t.id.String())
+		return
+	}
+	attemptHistories.Put(m, h)
+}
+
 // mayHavePast saves most tasks the search for a history.
 func (t *task) mayHavePast() bool {
 	return t.attempt > 1 || t.attempt == 1 && t.state != Running && t.state != Succeeded

@@ -121,7 +121,13 @@ func (m *machine) applyReport(e *envelope) (Result, error) {
 	if !n.registered || n.desc.Incarnation != incarnation {
 		return refuse(CodeConflict, "node %s is registered with another incarnation", n.id), nil
 	}
-	var count uint32
+	count := m.endReported(n, reports)
+	clear(reports) // they point to tails
+	return Result{Count: count}, nil
+}
+
+// endReported ends a node's current and stopping attempts, and returns how many were current.
+func (m *machine) endReported(n *node, reports []AttemptReport) (count uint32) {
 	var held []StepRef
 	for i := range reports {
 		r := &reports[i]
@@ -153,11 +159,10 @@ func (m *machine) applyReport(e *envelope) (Result, error) {
 		m.settle(t, &result, m.now)
 		m.afterReport(t)
 	}
-	clear(reports) // they point to tails
 	for _, step := range held {
 		m.onHeldReturned(step)
 	}
-	return Result{Count: count}, nil
+	return count
 }
 
 // endAttempt takes a running task from its worker. The caller decides what
@@ -284,11 +289,6 @@ func (m *machine) finish(t *task, state TaskState, reason EndReason) {
 	case Expired:
 		m.totals.Expired++
 	}
-	m.beforeTerminal(t)
-	m.finished.push(t)
-	m.change(ChangeTerminal, t, "")
-	m.afterTerminal(t)
-	m.trimFinished()
 }
 
 func (m *machine) forget(t *task) {

@@ -32,6 +32,7 @@ func (n *Node) serveRPC() *rpc.Server {
 		return indexAnswer{index}, n.leaderError(err)
 	})
 	s.Handle(methodRegister, n.answerRegister)
+	s.Handle(methodStoredResults, n.answerStoredResults)
 	s.Handle(methodDisk, n.answerDisk)
 	s.Handle(methodDeleted, n.answerDeleted())
 	s.Handle(methodRenew, n.answerRenew)

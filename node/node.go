@@ -130,12 +130,14 @@ type Node struct {
 	cancel     context.CancelCauseFunc
 	work       sync.WaitGroup // goroutines that end with ctx
 	draining   atomic.Bool
-	leaving    atomic.Bool   // an ephemeral worker is asking to be removed
-	registered atomic.Bool   // the cluster has taken this incarnation
-	holding    atomic.Bool   // watchHold is waiting
-	stopped    chan struct{} // closed when nothing of the node is left
-	stopOnce   sync.Once
-	stopErr    error
+	leaving    atomic.Bool // an ephemeral worker is asking to be removed
+	registered atomic.Bool // the cluster has taken this incarnation
+
+	storedResults storedResults
+	holding       atomic.Bool   // watchHold is waiting
+	stopped       chan struct{} // closed when nothing of the node is left
+	stopOnce      sync.Once
+	stopErr       error
 
 	leaveFailure atomic.Value // string: see ephemeral.IdleExit
 }

@@ -135,14 +135,22 @@ func (n *Node) register(ctx context.Context) error {
 }
 
 func (n *Node) registerOnce(ctx context.Context, d fsm.Node) error {
+	if err := n.reportStoredResults(ctx); err != nil {
+		return err
+	}
+	return n.askLeader(ctx, methodRegister, d, func(ctx context.Context) error { return n.registerHere(ctx, d) })
+}
+
+// askLeader makes an idempotent call from a node that may know no leader yet. If this node leads, it calls here instead.
+func (n *Node) askLeader(ctx context.Context, method string, req any, here func(context.Context) error) error {
 	if n.workerOnly() {
-		return n.callLeader(ctx, methodRegister, d, nil)
+		return n.callLeader(ctx, method, req, nil)
 	}
 	leader := n.group.Leader()
 	if leader.Self {
 		ctx, cancel := context.WithTimeout(ctx, registerPatience)
 		defer cancel()
-		return n.registerHere(ctx, d)
+		return here(ctx)
 	}
 	candidates := []string{leader.ID}
 	if leader.ID == "" {
@@ -157,7 +165,7 @@ func (n *Node) registerOnce(ctx context.Context, d fsm.Node) error {
 	err := errors.New("no other node is known: set peers in the configuration")
 	var refusal error
 	for _, id := range candidates {
-		if err = n.registerAt(ctx, id, d); err == nil {
+		if err = n.askLeaderAt(ctx, id, method, req, here); err == nil {
 			return nil
 		}
 		if transport.RefusedByPeer(err) {
@@ -167,21 +175,21 @@ func (n *Node) registerOnce(ctx context.Context, d fsm.Node) error {
 	return cmp.Or(refusal, err)
 }
 
-// registerAt asks one node, and the leader that it points to.
-func (n *Node) registerAt(ctx context.Context, id string, d fsm.Node) error {
+// askLeaderAt asks one node, and the leader that it points to.
+func (n *Node) askLeaderAt(ctx context.Context, id, method string, req any, here func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, registerPatience)
 	defer cancel()
 	servers := rpc.Client{Open: n.openServerStream}
-	err := servers.Call(ctx, id, methodRegister, d, nil)
+	err := servers.Call(ctx, id, method, req, nil)
 	var refused *rpc.Error
 	if errors.As(err, &refused) && refused.Code == rpc.CodeNotLeader && refused.Leader != "" && refused.Leader != id {
 		if refused.Leader == n.id {
-			return n.registerHere(ctx, d)
+			return here(ctx)
 		}
 		if _, known := n.book.get(refused.Leader); !known {
 			n.note(refused.Leader, refused.LeaderAddr)
 		}
-		err = servers.Call(ctx, refused.Leader, methodRegister, d, nil)
+		err = servers.Call(ctx, refused.Leader, method, req, nil)
 	}
 	return err
 }

@@ -31,7 +31,7 @@ const (
 func openToWorkers(method string) bool {
 	switch method {
 	case methodRoster, methodRegister, methodRenew, methodKeyStatus, methodHolder, methodWorker, methodDisk, methodDeleted, images.MethodChunk, health.MethodFailures,
-		ephemeral.MethodLeave:
+		ephemeral.MethodLeave, methodStoredResults:
 		return true
 	}
 	return strings.HasPrefix(method, attempt.MethodPrefix)

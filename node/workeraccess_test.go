@@ -127,7 +127,7 @@ func TestWorkerCertificateRights(t *testing.T) {
 	})
 	t.Run("registering a server", func(t *testing.T) {
 		// The server would take a worker's refusal for its own removal, and exit.
-		if err := server.registerAt(ctx, w.id, fsm.Node{ID: fsm.NodeID(server.id)}); !errors.Is(err, transport.ErrWorker) {
+		if err := server.askLeaderAt(ctx, w.id, methodRegister, fsm.Node{ID: fsm.NodeID(server.id)}, nil); !errors.Is(err, transport.ErrWorker) {
 			t.Errorf("got %v", err)
 		}
 	})

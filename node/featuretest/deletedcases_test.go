@@ -89,6 +89,8 @@ var fileCases = map[string]storeCase{
 	"outputs": {way: "job"}, "blobs": {way: "upload"}, "blob-cache": {way: "upload"}, "workspaces": {way: "URL"},
 	"images": {way: "registry image"}, "image-downloads": {way: "registry image"},
 
+	"results": {without: "it exists only while its node is stopped; see TestResultOutlastsAPowerDown"},
+
 	"memory": onlyGVisor, "audit": forAdmins, "events": forAdmins, "backups": forAdmins,
 	"log.db": untilCompacted, "log.journal": untilCompacted, "snapshots": untilCompacted,
 

@@ -3,7 +3,8 @@
 // A Worker keeps one session to whoever leads (package protocol). It starts a
 // sandbox per attempt, exactly once per incarnation, and keeps each end until
 // the leader says that it is committed or superseded. A change of leader is a
-// new session and nothing else: sandboxes run on, ends wait (P5).
+// new session and nothing else: sandboxes run on, ends wait (P5). Those
+// that still wait when Run returns are in Unreported, for the node to store.
 //
 // # Self-fencing (P3)
 //

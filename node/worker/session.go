@@ -273,7 +273,7 @@ func (w *Worker) nextReport(s *session) *protocol.Report {
 	s.report = append([]*attempt(nil), w.unreported[:n]...)
 	report := &protocol.Report{Seq: s.seq, Reports: make([]fsm.AttemptReport, n)}
 	for i, a := range s.report {
-		report.Reports[i] = fsm.AttemptReport{Task: a.key.Task, Attempt: a.key.Attempt, Result: a.result, Unstarted: a.unstarted}
+		report.Reports[i] = a.report()
 	}
 	return report
 }

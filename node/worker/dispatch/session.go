@@ -326,10 +326,7 @@ func (s *session) report(ctx context.Context) {
 // than one entry of the log takes, and are settled in parts. Applying one twice is
 // harmless, because only the current attempt of a task counts.
 func (s *session) commit(ctx context.Context, reports []fsm.AttemptReport) error {
-	for i := range reports {
-		r := &reports[i].Result
-		r.Volumes, r.WaitCode, r.WaitSubject = nil, "", "" // the state sets them, and an older server would stop at the fields
-	}
+	DropDerivedFields(reports)
 	for len(reports) > 0 {
 		n := firstPart(reports)
 		result, err := s.hub.cfg.Settle(ctx, fsm.Report{Node: s.peer, Incarnation: s.incarnation, Reports: reports[:n]})
@@ -347,6 +344,14 @@ func (s *session) commit(ctx context.Context, reports []fsm.AttemptReport) error
 		reports = reports[n:]
 	}
 	return nil
+}
+
+// DropDerivedFields clears what the state sets itself. An older server would stop at those fields.
+func DropDerivedFields(reports []fsm.AttemptReport) {
+	for i := range reports {
+		r := &reports[i].Result
+		r.Volumes, r.WaitCode, r.WaitSubject = nil, "", ""
+	}
 }
 
 // firstPart says how many of the reports, one at least, are settled together.

@@ -1,0 +1,64 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"holdfast/chaos/cluster"
+	"holdfast/chaos/suite"
+	"holdfast/client"
+)
+
+// guards P2
+func TestResultOutlastsAPowerDown(t *testing.T) {
+	suite.Mark(t, suite.Cluster)
+	t.Parallel()
+	ctx := bounded(t)
+	c := start(t, ctx, cluster.Options{Nodes: 1, Env: []string{"HOLDFAST_DRAIN=2s"}})
+	server, cl, l := c.Nodes[0], dial(t, c), newLedger(t)
+	worker, err := c.GrowWorker(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	spec := l.task("once")
+	spec.Command[2] = `echo start 0 >>/ledger/effects; until [ -e /ledger/go ]; do sleep 0.05; done; echo result; echo end 0 >>/ledger/effects`
+	spec.Constraints = []client.Constraint{{Key: "worker-only", Op: "exists"}}
+	spec.LostAfter = client.Duration(time.Hour)
+	task := submit(t, ctx, cl, spec)
+	awaitEffects := func(count int) {
+		until(t, ctx, "the task's effects", func(context.Context) error {
+			effects, err := l.read()
+			if err == nil && len(effects) < count {
+				err = errors.New("too few")
+			}
+			return err
+		})
+	}
+	awaitEffects(1)
+	kill(t, server)
+	if err := os.WriteFile(filepath.Join(l.dir, "go"), nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	awaitEffects(2)
+	if err := worker.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	ended(t, ctx, worker)
+
+	restart(t, ctx, c, worker, server)
+	task = wait(t, ctx, dial(t, c, server), task.ID, "succeeded")
+	if effects, _ := l.read(); len(effects) != 2 || task.Attempt != 1 || task.Result.Tail != "result\n" {
+		t.Errorf("after the effects %v, %s", effects, describe(task))
+	}
+	until(t, ctx, "the stored results to go", func(context.Context) error {
+		if _, err := os.Stat(filepath.Join(worker.Dir, "results")); !errors.Is(err, os.ErrNotExist) {
+			return errors.New("they are there")
+		}
+		return nil
+	})
+}
