@@ -93,6 +93,9 @@
 // reports it, restarts, is lost or is removed. A task is held only by its job (Shape.Held):
 // it stays ready, and the scheduler passes over it.
 //
+// A cancelled attempt with a writable host mount also lingers, until it has certainly ended, and
+// the jobs that follow it wait for that (task_lingering.go).
+//
 // Work that is still wanted is recalled instead of superseded (task_recall.go). Its attempt counts
 // until the worker reports it, and the task is ready again at once if that had not begun.
 //

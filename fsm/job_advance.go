@@ -91,6 +91,12 @@ func (m *machine) dueMove(j *Job, step int) (move stepMove) {
 			scan := m.scanEach(j, step, move.release)
 			move.release, move.pass = len(scan.ready), scan.next > s.Next
 		}
+		if move.release == 0 {
+			break
+		}
+		if _, lingers := lingeringOfRetry(m, StepRef{j.ID, step}); lingers {
+			move.release = 0
+		}
 	}
 	return move
 }
@@ -105,8 +111,18 @@ func (n Need) metBy(s TaskState) bool {
 	return s == Succeeded || n.Any && (s == 0 || s.Terminal())
 }
 
-// stateOfNeed returns 0 for what does not exist in the job's namespace.
+// stateOfNeed returns 0 for what does not exist in the job's namespace, and Running for what has ended but lingers.
 func (m *machine) stateOfNeed(j *Job, n Need) TaskState {
+	state := m.recordedStateOfNeed(j, n)
+	if state == 0 || state.Terminal() {
+		if _, lingers := lingeringOfNeed(m, j, n); lingers {
+			return Running
+		}
+	}
+	return state
+}
+
+func (m *machine) recordedStateOfNeed(j *Job, n Need) TaskState {
 	if n.IsStep() {
 		return j.Steps[n.Step].State
 	}

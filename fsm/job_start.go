@@ -131,9 +131,15 @@ func (m *machine) stoppingInJobs() (attempts []stoppingAttempt) {
 
 // goesFirst reports whether a job keeps a singleton waiting, provided that it is its namesake.
 func (m *machine) goesFirst(id JobID, singleton *Job) bool {
+	if id == 0 || id == singleton.ID {
+		return false
+	}
+	if _, lingers := findLingering(m, func(a LingeringAttempt) bool { return a.Step.Job == id }); lingers {
+		return true
+	}
 	other, found := Jobs.Get(m, id.Key())
 	switch {
-	case !found || id == singleton.ID:
+	case !found:
 		return false
 	case other.State.Terminal():
 		return slices.ContainsFunc(m.stoppingInJobs(), func(a stoppingAttempt) bool { return a.Charge.Step.Job == id })
@@ -169,10 +175,14 @@ func (m *machine) takeTurn(j *Job, step int) {
 		if !m.goesFirst(id, j) {
 			continue
 		}
-		if other, _ := Jobs.Get(m, id.Key()); j.IsNamesake(&other) {
+		if other, _ := Jobs.Get(m, id.Key()); other.ID == id && j.IsNamesake(&other) {
 			start.Behind = id
 			return
 		}
+	}
+	if a, lingers := lingeringOfNamesake(m, j); lingers {
+		start.Behind = a.Step.Job
+		return
 	}
 	start.Behind, start.HasTurn = 0, true
 }

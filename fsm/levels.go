@@ -303,5 +303,8 @@ const (
 // ExtraGroupsLevel is the feature level of User.ExtraHostGroups.
 const ExtraGroupsLevel = 13
 
+// LingeringLevel is the feature level of LingeringAttempts, and from which DeclareDead accepts a removed node.
+const LingeringLevel = 13
+
 // StoredResultsLevel is the feature level of ReportStored.
 const StoredResultsLevel = 13

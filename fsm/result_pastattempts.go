@@ -163,13 +163,16 @@ func resumes(s *Shape, spec []byte) bool {
 	if s.IsWorkspace() {
 		return false
 	}
+	writesVolume := slices.ContainsFunc(s.Volumes, func(v VolumeMount) bool { return v.Mode != VolumeReadOnly })
+	return writesMount(spec) || writesVolume || specField(spec, specKeyResume) != nil
+}
+
+func writesMount(spec []byte) bool {
 	var mounts []Mount
 	if encoded := specField(spec, specKeyMounts); encoded != nil {
 		_ = Unmarshal(encoded, &mounts) // a worker fails a task whose spec it cannot read
 	}
-	writesMount := slices.ContainsFunc(mounts, func(m Mount) bool { return m.Writable })
-	writesVolume := slices.ContainsFunc(s.Volumes, func(v VolumeMount) bool { return v.Mode != VolumeReadOnly })
-	return writesMount || writesVolume || specField(spec, specKeyResume) != nil
+	return slices.ContainsFunc(mounts, func(m Mount) bool { return m.Writable })
 }
 
 // UnrecordedBefore returns the number below which a task has had attempts that Past

@@ -131,6 +131,7 @@ func (s *State) graft(m *machine, o RestoreOptions, outcome *RestoreOutcome) err
 	if err := m.mergeTables(own.tables); err != nil {
 		return err
 	}
+	m.graftLingering(own)
 	m.releaseWorkspaceCPUs()
 	m.noteGap(own.now) // the backup may be of a cluster whose time was ahead
 	return nil
@@ -160,4 +161,30 @@ func (m *machine) graftNode(own *node, running []*task) {
 		m.setTimer(t)
 	}
 	m.addNode(n)
+}
+
+// graftLingering lets the attempts linger that the restore has superseded. A task that the
+// restore has queued again waits for them, and for one that was cancelled before.
+func (m *machine) graftLingering(own *machine) {
+	for _, n := range own.nodeOrder {
+		for _, t := range own.runningByID(n) {
+			if a, lingers := own.lingeringOf(t); lingers {
+				LingeringAttempts.Put(m, a)
+			}
+		}
+	}
+	for a := range LingeringAttempts.Scan(m, "", "") {
+		t := m.tasks.get(a.Task)
+		a.Requeued = t != nil && t.state == Queued
+		LingeringAttempts.Put(m, a)
+		if !a.Requeued {
+			continue
+		}
+		t.stopping++
+		t.attempt = max(t.attempt, a.Attempt)
+		if t.ready {
+			m.leaveLine(t)
+		}
+		m.setTimer(t)
+	}
 }

@@ -150,6 +150,11 @@ func (m *machine) link() error {
 			return err
 		}
 	}
+	for a := range LingeringAttempts.Scan(m, "", "") {
+		if t := m.tasks.get(a.Task); a.Requeued && t != nil {
+			t.stopping++
+		}
+	}
 	var finished []*task
 	var err error
 	m.tasks.ascend(0, len(m.tasks.pages), func(t *task) bool {

@@ -131,6 +131,7 @@ func (m *machine) endReported(n *node, reports []AttemptReport) (count uint32) {
 	var held []StepRef
 	for i := range reports {
 		r := &reports[i]
+		m.endLingering(Assignment{Task: r.Task, Attempt: r.Attempt, Node: n.id})
 		if m.endStopping(n, r.Task, r.Attempt) {
 			m.chargeLateReport(r.Task, &r.Result)
 			m.keepCancelledUsage(r)

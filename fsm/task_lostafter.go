@@ -123,15 +123,19 @@ func (s *Shape) Tolerance() Tolerance {
 func (s *State) ToleranceOf(task *TaskView) Tolerance {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	t := task.Shape.Tolerance()
-	if s.m.cluster.Level < LongWorkLevel || task.Shape.LostAfter != 0 {
+	return s.m.toleranceOf(task.Shape, task.Lost)
+}
+
+func (m *machine) toleranceOf(shape *Shape, lost uint32) Tolerance {
+	t := shape.Tolerance()
+	if m.cluster.Level < LongWorkLevel || shape.LostAfter != 0 {
 		return t
 	}
 	t.Most = maxGrownTolerance
 	isWorkspace := t.Least != 0 // each of its sleeps and moves counts as a lost attempt
-	if task.Lost > 0 && !isWorkspace {
+	if lost > 0 && !isWorkspace {
 		const maxDoublings = 16 // more could overflow
-		t.Least = min(firstRerunTolerance<<min(task.Lost-1, maxDoublings), maxDefaultLostAfter)
+		t.Least = min(firstRerunTolerance<<min(lost-1, maxDoublings), maxDefaultLostAfter)
 	}
 	return t
 }

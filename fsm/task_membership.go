@@ -41,6 +41,7 @@ func (m *machine) applyRegisterNode(c *RegisterNode) Result {
 	n.registered, n.lost = true, false
 	if restarted {
 		m.loseAttempts(n, m.now, "the worker restarted")
+		m.endLingeringOn(n.id)
 	}
 	m.changeNode(n.id)
 	return Result{}
@@ -160,7 +161,8 @@ func (c *AdmitNode) validate() error {
 }
 
 // DeclareDead is an operator's promise that a lost node runs nothing. Its attempts are
-// lost at once, and nothing waits for its unsaved files, until it registers again.
+// lost at once, and nothing waits for its unsaved files, until it registers again. From
+// LingeringLevel on the node may also be a removed one, whose lingering attempts then end.
 type DeclareDead struct {
 	Node NodeID `cbor:"1,keyasint"`
 }
@@ -169,6 +171,10 @@ func (c *DeclareDead) validate() error { return c.Node.validate() }
 
 // CmdDeclareDead applies DeclareDead. Result: Count of the attempts that ended.
 var CmdDeclareDead = DefineCommand(92, "declare_dead", LongWorkLevel, func(tx *Tx, c *DeclareDead) Result {
+	if _, removed := tx.removedAt[c.Node]; removed && tx.cluster.Level >= LingeringLevel {
+		tx.endLingeringOn(c.Node)
+		return Result{}
+	}
 	n, refusal := tx.liveNode([]byte(c.Node))
 	if n == nil {
 		return refusal
@@ -179,6 +185,7 @@ var CmdDeclareDead = DefineCommand(92, "declare_dead", LongWorkLevel, func(tx *T
 	attempts := n.attempts()
 	tx.editNote(n, func(note *NodeNote) { note.Dead = true })
 	tx.loseAttempts(n, tx.now, "an operator declared its node dead")
+	tx.endLingeringOn(n.id)
 	tx.changeNode(n.id)
 	return Result{Count: uint32(attempts)}
 })

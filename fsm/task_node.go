@@ -40,8 +40,14 @@ func (m *machine) endStopping(n *node, id TaskID, attempt uint32) bool {
 func (m *machine) releaseStopping(n *node, a stoppingAttempt) {
 	m.countStopping(n, a, -1)
 	m.chargeStopping(a)
-	t := m.tasks.get(a.Task)
-	if t == nil || t.stopping == 0 {
+	if t := m.tasks.get(a.Task); t != nil {
+		m.noteStopped(t)
+	}
+}
+
+// noteStopped follows the end of an attempt that kept its task from being ready.
+func (m *machine) noteStopped(t *task) {
+	if t.stopping == 0 {
 		return
 	}
 	if t.stopping--; t.stopping == 0 && t.state == Queued {

@@ -88,6 +88,9 @@ func (m *machine) applyCancel(c *Cancel) Result {
 		}
 		m.touch(t)
 		if t.state == Running {
+			if a, lingers := m.lingeringOf(t); lingers {
+				LingeringAttempts.Put(m, a)
+			}
 			m.supersede(t, true)
 		}
 		m.finish(t, Cancelled, EndCancelled)

@@ -14,9 +14,9 @@ const jobTolerance = time.Minute
 
 var slurmLabels = []fsm.Label{{Key: fsm.SlurmLabel, Value: "batch"}}
 
-func submitJob(t *testing.T, c *workertest.Cluster, labels []fsm.Label, step fsm.StepPlan) {
+func submitJob(t *testing.T, c *workertest.Cluster, labels []fsm.Label, step fsm.StepPlan, mounts ...fsm.Mount) {
 	t.Helper()
-	spec, err := fsm.Marshal(fsm.Spec{Command: []string{"true"}, Shape: fsm.Shape{CPUMillis: 500, LostAfter: jobTolerance, Labels: labels}})
+	spec, err := fsm.Marshal(fsm.Spec{Command: []string{"true"}, Mounts: mounts, Shape: fsm.Shape{CPUMillis: 500, LostAfter: jobTolerance, Labels: labels}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,14 +25,14 @@ func submitJob(t *testing.T, c *workertest.Cluster, labels []fsm.Label, step fsm
 }
 
 // cancelOnSilentNode starts job 1 on node 2, cuts that node off, and cancels the job.
-func cancelOnSilentNode(t *testing.T, c *workertest.Cluster, labels []fsm.Label, step fsm.StepPlan) {
+func cancelOnSilentNode(t *testing.T, c *workertest.Cluster, labels []fsm.Label, step fsm.StepPlan, mounts ...fsm.Mount) {
 	t.Helper()
 	time.Sleep(time.Second) // the workers register
 	for _, n := range c.Nodes[:2] {
 		c.Do(c.Leader(), fsm.CmdDrainNode, fsm.DrainNode{Node: n.ID, Drain: true})
 	}
 	before := c.Book.Live()
-	submitJob(t, c, labels, step)
+	submitJob(t, c, labels, step, mounts...)
 	c.Await(time.Second, "it runs", func() bool { return c.Book.Live() > before })
 	c.Cut(2)
 	c.Do(c.Leader(), fsm.CmdCancelJob, fsm.JobRef{ID: 1})
@@ -125,4 +125,45 @@ func TestCancelledSuccessorKeepsNoJobCompleting(t *testing.T) {
 			c.Await(2*simLease, "its quota is free", func() bool { return !isCompleting(c) })
 		})
 	}
+}
+
+// cancelWriterOnSilentNode is cancelOnSilentNode for a job with a writable host mount, which nothing follows yet.
+func cancelWriterOnSilentNode(t *testing.T, c *workertest.Cluster) {
+	t.Helper()
+	cancelOnSilentNode(t, c, nil, fsm.StepPlan{}, fsm.Mount{Source: "/lab", Target: "/lab", Writable: true})
+}
+
+func lingers(c *workertest.Cluster) bool { return fsm.LingeringAttempts.Len(c.Leader().State) > 0 }
+
+// guards P3
+func TestCancelledWriterLingersForItsTolerance(t *testing.T) {
+	for name, event := range map[string]func(*workertest.Cluster){
+		"nothing":      func(*workertest.Cluster) {},
+		"a removal":    func(c *workertest.Cluster) { c.Remove(2) },
+		"a deletion":   func(c *workertest.Cluster) { c.Do(c.Leader(), fsm.CmdDeleteJob, fsm.JobRef{ID: 1}) },
+		"a clock jump": func(c *workertest.Cluster) { c.Jump(time.Hour) },
+		"a new leader": func(c *workertest.Cluster) { c.Remove(2); c.Depose(0); c.Lead(1) },
+	} {
+		simulate(t, workertest.Config{Script: unfrozen(forever(0)), MayBeRemoved: true}, func(t *testing.T, c *workertest.Cluster) {
+			cancelWriterOnSilentNode(t, c)
+			time.Sleep(2 * simLease)
+			if isCompleting(c) {
+				t.Error("it keeps its quota")
+			}
+			event(c)
+			c.Await(jobTolerance+5*simLease, "the wait ends", func() bool { return !lingers(c) })
+			if c.Book.Live() > 0 {
+				t.Errorf("after %s, the wait ends while the job runs", name)
+			}
+		})
+	}
+}
+
+func TestReturningNodeEndsALingeringAttempt(t *testing.T) {
+	simulate(t, workertest.Config{Script: unfrozen(forever(0))}, func(t *testing.T, c *workertest.Cluster) {
+		cancelWriterOnSilentNode(t, c)
+		time.Sleep(2 * simLease)
+		c.Heal(2)
+		c.Await(2*simLease, "the node reports it", func() bool { return !lingers(c) })
+	})
 }

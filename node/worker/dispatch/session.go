@@ -240,6 +240,14 @@ func (s *session) welcome(hello *protocol.Hello, term uint64, leaseTime int64) e
 			changes = append(changes, fsm.Change{Kind: fsm.ChangeRevoked, Task: a.Task, Attempt: a.Attempt, Node: a.Node})
 		}
 	}
+	if state, ok := s.hub.cfg.State.(fsm.Reader); ok {
+		for _, a := range fsm.LingeringOn(state, s.peer) {
+			revoked := fsm.Change{Kind: fsm.ChangeRevoked, Task: a.Task, Attempt: a.Attempt, Node: a.Node}
+			if !slices.Contains(changes, revoked) {
+				changes = append(changes, revoked)
+			}
+		}
+	}
 	changes = slices.DeleteFunc(changes, func(c fsm.Change) bool {
 		return has[protocol.Key{Task: c.Task, Attempt: c.Attempt}] && !s.mayHaveNewTimeout(c)
 	})

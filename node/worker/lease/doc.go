@@ -61,6 +61,10 @@
 // Nor does cancelling a job that another may follow (completingTasks). Its extension
 // does not delay the removal of its node, though.
 //
+// A cancelled attempt with a writable host mount lingers (fsm.LingeringAttempt), whatever becomes
+// of its job and its node. The leader ends that L + E after the node's last renewal, or after the
+// start of its office, so rules 2 and 3 cover it too.
+//
 // # Suspension
 //
 // To stop an attempt is to freeze or to kill it. Either way it takes no step after

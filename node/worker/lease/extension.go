@@ -65,7 +65,8 @@ func (k *Keeper) extensionsOf(id fsm.NodeID, e *entry, completing map[fsm.TaskID
 }
 
 func (x extensions) err() error {
-	return fmt.Errorf("%w: wait up to %v, cancel %v, or, if the node is switched off, run holdfast nodes declare-dead", ErrExtended, x.last.Truncate(time.Second)+time.Second, x.keep[:min(len(x.keep), 10)])
+	return fmt.Errorf("%w: wait up to %v, cancel %v, or, if the node is switched off, run holdfast nodes declare-dead. "+
+		"A task that is cancelled may run on for that long", ErrExtended, x.last.Truncate(time.Second)+time.Second, x.keep[:min(len(x.keep), 10)])
 }
 
 // Time returns the value from which a worker computes its extensions. Read it

@@ -66,6 +66,8 @@ type Keeper struct {
 	office  context.Context // nil = not leading
 	entries map[fsm.NodeID]*entry
 
+	lingering map[fsm.NodeID]*entry // see trackLingering
+
 	looksAt time.Time // when Run is to call due next; zero before the first call
 
 	hadLeader       bool
@@ -186,7 +188,11 @@ func (k *Keeper) Run(ctx context.Context) {
 				continue
 			}
 		}
-		timer.Reset(next)
+		again, err := k.expireLingering(ctx)
+		if err != nil {
+			k.cfg.Logger.Warn("could not end the wait for cancelled attempts, trying again", "error", err)
+		}
+		timer.Reset(min(next, again))
 		select {
 		case <-ctx.Done():
 		case <-k.wake:
@@ -215,6 +221,7 @@ func (k *Keeper) refresh() {
 		}
 		e.idle, e.lost = w.Idle, w.Lost
 	}
+	k.trackLingering()
 	for id := range k.entries {
 		if !known[id] {
 			k.forget(id)
@@ -231,6 +238,7 @@ func (k *Keeper) forget(id fsm.NodeID) {
 }
 
 func (k *Keeper) forgetAll() {
+	k.lingering = nil
 	for id := range k.entries {
 		k.forget(id)
 	}

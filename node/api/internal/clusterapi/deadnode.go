@@ -16,7 +16,8 @@ func (s *Routes) registerDeadNodes(server *core.Server) {
 		ID: "declare-dead-node", Access: core.ForOperator, Method: http.MethodPost, Path: "/v1/nodes/{id}/dead", Tag: "nodes", Mutation: true,
 		Summary: "Declare a lost node dead", Problems: core.AccessProblems,
 		Description: "The caller promises that the node runs nothing. Its tasks and workspaces start elsewhere at once, whatever their lost_after. " +
-			"It is a conflict unless the node is lost and does not respond.",
+			"For a removed node, that ends the wait for the tasks that were cancelled on it. " +
+			"It is a conflict unless the node is lost or removed, and does not respond.",
 	}, s.declareDead)
 }
 

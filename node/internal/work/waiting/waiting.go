@@ -122,6 +122,9 @@ func missingContent(h *feature.Host, task *fsm.TaskView) *client.WaitReason {
 
 // earlierAttempt is the reason of a task that is not ready because of its last attempt.
 func earlierAttempt(h *feature.Host, task *fsm.TaskView) *client.WaitReason {
+	if a, lingers := fsm.LingeringOfTask(h.State, task.ID); lingers && a.Requeued {
+		return reason(client.WaitStopping, display.NodeName(h.State, a.Node), "%s", ExplainLingering(h.State, a))
+	}
 	if task.RetryAt == 0 || task.Result == nil {
 		return nil
 	}
@@ -131,4 +134,22 @@ func earlierAttempt(h *feature.Host, task *fsm.TaskView) *client.WaitReason {
 		return reason(client.WaitStopping, node, "attempt %d is still stopping on node %s", task.Attempt, node)
 	}
 	return reason(client.WaitRetry, "", "attempt %d has ended, and the next is not due yet", task.Attempt)
+}
+
+// ExplainLingering says why something waits for a cancelled attempt, and what ends that.
+func ExplainLingering(state *fsm.State, a fsm.LingeringAttempt) string {
+	what := "task " + a.Task.String()
+	if a.Step.Job != 0 {
+		what = "job " + a.Step.Job.String()
+	}
+	node, known := state.Node(a.Node)
+	name, condition := display.NodeName(state, a.Node), "lost"
+	switch {
+	case node.Removed || !known:
+		condition = "removed"
+	case !node.Lost:
+		return fmt.Sprintf("%s is still stopping on node %s, and may write to its mounts", what, name)
+	}
+	return fmt.Sprintf("%s may still run on the %s node %s, until its tolerance has passed. "+
+		"If that node is switched off, an operator can run 'holdfast nodes declare-dead %s'", what, condition, name, a.Node)
 }

@@ -178,9 +178,11 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 		switch why := m.startReason(&j, i); {
 		case why != nil:
 			setReason(&step, why)
+		case p.Active == 0 && len(p.Waits) == 0 && m.lingeringNote(&j, i) != "":
+			setReason(&step, &client.WaitReason{Code: client.WaitStopping, Text: "it waits for its earlier run to stop" + m.lingeringNote(&j, i)})
 		case p.State == fsm.Queued && len(p.Waits) > 0:
 			needs := strings.Join(names(p.Waits), ", ")
-			setReason(&step, &client.WaitReason{Code: client.WaitNeeds, Subject: needs, Text: "it needs " + needs + m.lostNodeNote(p.Waits[0])})
+			setReason(&step, &client.WaitReason{Code: client.WaitNeeds, Subject: needs, Text: "it needs " + needs + cmp.Or(m.lingeringNote(&j, i), m.lostNodeNote(p.Waits[0]))})
 		case spec.Shape.Held && p.Active == 0 && !p.State.Terminal():
 			setReason(&step, &client.WaitReason{Code: client.WaitHeld, Text: "its job is held: see holdfast job release"})
 		case (p.State == fsm.Queued || stalled) && slices.ContainsFunc(plan.Needs, func(n fsm.Need) bool { return n.Each }):

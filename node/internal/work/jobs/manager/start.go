@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"holdfast/node/internal/framework/settings"
 	"holdfast/node/internal/lib/display"
 	"holdfast/node/internal/work/jobs"
+	"holdfast/node/internal/work/waiting"
 )
 
 // maxListed is the longest list that a command can hold.
@@ -107,10 +109,19 @@ func (m *Manager) startReason(j *fsm.Job, step int) *client.WaitReason {
 		return &client.WaitReason{Code: client.WaitBegin, Subject: at, Text: "it does not start before " + at}
 	case p.Start.Behind != 0:
 		text := fmt.Sprintf("it waits for job %s, which has the same name", p.Start.Behind)
-		text += m.lostNodeNote(fsm.Need{Job: p.Start.Behind, Stopped: true})
+		text += cmp.Or(m.lingeringNote(j, step), m.lostNodeNote(fsm.Need{Job: p.Start.Behind, Stopped: true}))
 		return &client.WaitReason{Code: client.WaitNeeds, Subject: p.Start.Behind.String(), Text: text}
 	}
 	return nil
+}
+
+// lingeringNote continues a reason to wait if a cancelled attempt that the step follows may still write.
+func (m *Manager) lingeringNote(j *fsm.Job, step int) string {
+	a, awaited := fsm.AwaitedLingering(m.Host.State, j, step)
+	if !awaited {
+		return ""
+	}
+	return "; " + waiting.ExplainLingering(m.Host.State, a)
 }
 
 // lostNodeNote continues a reason to wait if a needed job is still stopping on a lost node.

@@ -1,0 +1,56 @@
+package fsm
+
+// This file has which steps wait for a LingeringAttempt.
+
+// lingeringOfNeed returns an attempt that keeps a need for an end from being met.
+func lingeringOfNeed(r Reader, j *Job, n Need) (LingeringAttempt, bool) {
+	switch {
+	case !n.Any && !n.Failed:
+		return LingeringAttempt{}, false
+	case n.Task != 0:
+		return LingeringOfTask(r, n.Task)
+	case n.IsStep():
+		return findLingering(r, func(a LingeringAttempt) bool { return a.Step == StepRef{j.ID, n.Step} })
+	}
+	return findLingering(r, func(a LingeringAttempt) bool {
+		isElement := a.Step.Step == 0 && a.Position == n.Element-1
+		return a.Step.Job == n.Job && (n.Element == 0 || isElement)
+	})
+}
+
+// lingeringOfNamesake returns an attempt that keeps a singleton waiting.
+func lingeringOfNamesake(r Reader, j *Job) (LingeringAttempt, bool) {
+	if LingeringAttempts.Len(r) == 0 {
+		return LingeringAttempt{}, false
+	}
+	namesakes := namesakesOf(j, j.Plan.Steps[0].Template().Shape.IsSlurm())
+	return findLingering(r, func(a LingeringAttempt) bool { return a.Namesakes == namesakes && a.Step.Job != j.ID })
+}
+
+// lingeringOfRetry returns an attempt of an element that is to get a new task.
+func lingeringOfRetry(r Reader, step StepRef) (LingeringAttempt, bool) {
+	return findLingering(r, func(a LingeringAttempt) bool {
+		if a.Step != step {
+			return false
+		}
+		element := FindJobTask(r, step, a.Position)
+		return element.ID == 0 && !element.skipped()
+	})
+}
+
+// AwaitedLingering returns an attempt for which a step waits.
+func AwaitedLingering(r Reader, j *Job, step int) (a LingeringAttempt, found bool) {
+	s := &j.Steps[step]
+	if s.State.Terminal() || LingeringAttempts.Len(r) == 0 {
+		return a, false
+	}
+	for _, n := range s.Waits {
+		if a, found = lingeringOfNeed(r, j, n); found {
+			return a, true
+		}
+	}
+	if s.Start.Behind != 0 {
+		return lingeringOfNamesake(r, j)
+	}
+	return lingeringOfRetry(r, StepRef{j.ID, step})
+}
