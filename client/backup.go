@@ -41,13 +41,14 @@ type RestorePreview struct {
 	Changes []RestoreChange `json:"changes"`
 
 	KeptRevoked    []RestoreChange `json:"kept_revoked,omitempty" doc:"What keep_revoked would remove from the snapshot"`
+	KeptEnded      []RestoreChange `json:"kept_ended,omitempty" doc:"What has ended since the snapshot, and keep_ended would leave so"`
 	UnknownHistory bool            `json:"unknown_history,omitempty" doc:"The snapshot is not known to be this cluster's own, so access that was ended elsewhere would come back"`
 }
 
 // RestoreChange counts the things of one kind on which a restore has one effect.
 type RestoreChange struct {
 	Kind   string   `json:"kind" doc:"Such as workspaces or users"`
-	Effect string   `json:"effect" enum:"removed,reverted,rerun,added" doc:"added: only the snapshot has it, so it may have been deleted or revoked since"`
+	Effect string   `json:"effect" enum:"removed,reverted,rerun,added,kept" doc:"added: only the snapshot has it, so it may have been deleted or revoked since; kept: only in kept_ended"`
 	Count  int      `json:"count"`
 	Names  []string `json:"names,omitempty" doc:"Of the first 100, or 1,000 users, API tokens or role bindings"`
 }

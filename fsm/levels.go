@@ -303,6 +303,9 @@ const (
 // ExtraGroupsLevel is the feature level of User.ExtraHostGroups.
 const ExtraGroupsLevel = 13
 
+// KeepEndedLevel is the feature level from which every leader honours RestoreOptions.KeepEnded.
+const KeepEndedLevel = 13
+
 // LingeringLevel is the feature level of LingeringAttempts, and from which DeclareDead accepts a removed node.
 const LingeringLevel = 13
 

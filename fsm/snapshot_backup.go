@@ -89,8 +89,11 @@ func (s *State) graft(m *machine, o RestoreOptions, outcome *RestoreOutcome) err
 	if restores >= maxRestores {
 		return fmt.Errorf("the snapshot or this cluster has had %d restores, which is the bound", restores-1)
 	}
-	m.finishSeq = restores * restoreEnds
 	outcome.UnknownHistory = !m.wasSavedBy(own)
+	ledger, _ := jobLedgers.Get(m, jobLedgerKey)
+	made := progress{own: own, m: m, lastTask: m.lastTask, lastJob: ledger.Last, ownHistory: !outcome.UnknownHistory}
+	made.unbroken = made.ownHistory && own.finishSeq/restoreEnds == m.finishSeq/restoreEnds
+	m.finishSeq = restores * restoreEnds
 	restored := m.cluster
 	m.cluster = own.cluster
 	m.cluster.Settings = restored.Settings
@@ -122,6 +125,9 @@ func (s *State) graft(m *machine, o RestoreOptions, outcome *RestoreOutcome) err
 		}
 		return true
 	})
+	if o.KeepEnded {
+		outcome.KeptEnded = made.keepEnded()
+	}
 	for _, n := range own.nodeOrder {
 		m.graftNode(n, own.runningByID(n))
 	}

@@ -15,8 +15,9 @@ import (
 const (
 	EffectRemoved  = "removed"  // the cluster has it, and will not
 	EffectReverted = "reverted" // it goes back to what it was in the backup
-	EffectRerun    = "rerun"    // a task that has started or ended since is queued again
+	EffectRerun    = "rerun"    // a task or job that has started or ended since is queued again
 	EffectAdded    = "added"    // only the backup has it; it may have been deleted since
+	EffectKept     = "kept"     // it has ended since, and RestoreOptions.KeepEnded leaves it so
 )
 
 // maxPreviewNames bounds the names of one RestoreChange.
@@ -64,6 +65,7 @@ type RestoreOutcome struct {
 	SavedAt     int64
 	Changes     []RestoreChange
 	KeptRevoked []RestoreChange // removed from the backup by RestoreOptions.KeepRevoked
+	KeptEnded   []RestoreChange
 	// UnknownHistory means that the backup is not known to be this cluster's own.
 	UnknownHistory bool
 }
@@ -95,6 +97,7 @@ func (s *State) changesTo(m *machine, backup View) []RestoreChange {
 	var p restorePreview
 	s.mu.RLock()
 	own, before := s.m.tables, s.m.cluster
+	p.compareJobs(s.m, m)
 	p.compareTasks(s.m, m)
 	s.mu.RUnlock()
 	if before.Policy != m.cluster.Policy {
@@ -134,7 +137,7 @@ func (p *restorePreview) compareTasks(own, merged *machine) {
 		if after := merged.tasks.get(t.id); !same(after, t) {
 			p.note(kind(t), EffectRemoved, "")
 		} else if t.state != Queued && after.state == Queued {
-			p.note("tasks", EffectRerun, "")
+			p.note("tasks", EffectRerun, t.id.String())
 		}
 		return true
 	})
@@ -145,6 +148,42 @@ func (p *restorePreview) compareTasks(own, merged *machine) {
 		return true
 	})
 }
+
+// compareJobs names the jobs of which some work is done again.
+func (p *restorePreview) compareJobs(own, merged *machine) {
+	for a := range activeJobs.Scan(merged, "", "") {
+		if j, _ := Jobs.Get(merged, a.ID.Key()); runsAgain(&j, own, merged) {
+			p.note("jobs", EffectRerun, j.label())
+		}
+	}
+}
+
+// runsAgain reports whether a restored, unfinished job has been cancelled, or repeats a task that a node has had.
+func runsAgain(j *Job, own, merged *machine) bool {
+	current, retained := Jobs.Get(own, j.ID.Key())
+	if !retained || current.SubmittedAt != j.SubmittedAt {
+		if hasEndedTask(j, own, merged) {
+			return true
+		}
+		own = merged // only the backup knows what had begun
+	} else if current.State.Terminal() {
+		return true
+	}
+	for step := range j.Steps {
+		restored := taskFinder(merged.tables, StepRef{j.ID, step})
+		for position, element := range JobTasks(own, StepRef{j.ID, step}, 0) {
+			t := own.tasks.get(element.ID)
+			hasBegun := element.End != 0 || t != nil && (t.state == Running || own == merged && t.attempt > 0)
+			if hasBegun && restored(position).End == 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// label is a job's ID with its name, if it has one.
+func (j *Job) label() string { return strings.TrimSpace(j.ID.String() + " " + j.Plan.Name) }
 
 // bookkeeping names the tables that only follow others.
 var bookkeeping = []string{

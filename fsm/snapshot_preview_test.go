@@ -40,7 +40,7 @@ func TestPreviewRestore(t *testing.T) {
 		got = append(got, fmt.Sprint(c.Effect, " ", c.Count, " ", c.Kind, " ", c.Names))
 	}
 	for _, want := range []string{
-		"removed 1 unfinished tasks []", "removed 1 workspaces [default/new]", "rerun 2 tasks []",
+		"removed 1 unfinished tasks []", "removed 1 workspaces [default/new]", "rerun 2 tasks [t1 t2]",
 		"added 1 API tokens [old ex-admin (admin)]", "added 1 workspaces [default/deleted]",
 	} {
 		if !slices.Contains(got, want) {

@@ -4,6 +4,8 @@ package fsm
 type RestoreOptions struct {
 	// KeepRevoked leaves out the users, tokens and role bindings that the cluster has ended.
 	KeepRevoked bool
+	// KeepEnded keeps the cluster's results of the tasks and jobs that have ended since. See progress.
+	KeepEnded bool
 }
 
 // wasSavedBy reports whether the backup m is known to be a cluster's own. One without an Origin

@@ -280,6 +280,15 @@ func (m *machine) finish(t *task, state TaskState, reason EndReason) {
 	m.finishSeq++
 	t.finishSeq = m.finishSeq
 	m.setTimer(t)
+	m.countEnd(state)
+	m.beforeTerminal(t)
+	m.finished.push(t)
+	m.change(ChangeTerminal, t, "")
+	m.afterTerminal(t)
+	m.trimFinished()
+}
+
+func (m *machine) countEnd(state TaskState) {
 	switch state {
 	case Succeeded:
 		m.totals.Succeeded++

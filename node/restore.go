@@ -39,6 +39,7 @@ type restoreRequest struct {
 	Principal   string `cbor:"1,keyasint,omitempty"`
 	Source      string `cbor:"2,keyasint,omitempty"`
 	KeepRevoked bool   `cbor:"3,keyasint,omitempty"`
+	KeepEnded   bool   `cbor:"4,keyasint,omitempty"`
 }
 
 // RestoreFor is RestoreSnapshot for a caller, with options. An older leader gives no report.
@@ -49,7 +50,12 @@ func (b backend) RestoreFor(ctx context.Context, c *pipeline.Caller, r io.Reader
 			return nil, err
 		}
 	}
-	req := restoreRequest{Principal: c.Principal, Source: c.Source, KeepRevoked: o.KeepRevoked}
+	if o.KeepEnded {
+		if err := n.state.RequireLevel(fsm.KeepEndedLevel, "keeping the results of ended work").Err(); err != nil {
+			return nil, err
+		}
+	}
+	req := restoreRequest{Principal: c.Principal, Source: c.Source, KeepRevoked: o.KeepRevoked, KeepEnded: o.KeepEnded}
 	leader := n.group.Leader()
 	switch {
 	case leader.Self:
@@ -229,7 +235,7 @@ func (n *Node) restoreHere(ctx context.Context, r io.Reader, req restoreRequest)
 	defer release()
 	var outcome fsm.RestoreOutcome
 	err = merged.fill(func(w io.Writer) (err error) {
-		outcome, err = n.state.MergePortableWith(sent, w, fsm.RestoreOptions{KeepRevoked: req.KeepRevoked})
+		outcome, err = n.state.MergePortableWith(sent, w, fsm.RestoreOptions{KeepRevoked: req.KeepRevoked, KeepEnded: req.KeepEnded})
 		return err
 	})
 	if err != nil {

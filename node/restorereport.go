@@ -16,9 +16,15 @@ const namesPerRecord = 12
 func reportOf(outcome fsm.RestoreOutcome) *client.RestoreReport {
 	report := &client.RestoreReport{Added: []client.RestoreChange{}, UnknownHistory: outcome.UnknownHistory}
 	for _, change := range outcome.Changes {
-		if change.Effect == fsm.EffectAdded {
+		switch change.Effect {
+		case fsm.EffectAdded:
 			report.Added = append(report.Added, client.RestoreChange(change))
+		case fsm.EffectRerun:
+			report.Rerun = append(report.Rerun, client.RestoreChange(change))
 		}
+	}
+	for _, change := range outcome.KeptEnded {
+		report.KeptEnded = append(report.KeptEnded, client.RestoreChange(change))
 	}
 	for _, change := range outcome.KeptRevoked {
 		report.KeptRevoked = append(report.KeptRevoked, client.RestoreChange(change))

@@ -105,7 +105,8 @@ content, the rest is backed up and the exit code is 1.
 
 If the quorum is lost for good, --without-quorum backs up a surviving server's
 state, and the content that the running servers hold. Keep that backup away from
-the server's data directory, and restore it into a new cluster.`,
+the server's data directory. Stop the workers, whose tasks may still run, and then
+restore it into a new cluster.`,
 		Example: `  holdfast backup create --new-key-file backup.key /srv/backup
   holdfast backup create --key-file backup.key --keep 14 s3://backups/holdfast
   holdfast backup create --without-quorum --new-key-file rescue.key /srv/rescue`,
@@ -147,6 +148,9 @@ the server's data directory, and restore it into a new cluster.`,
 				return err
 			}
 			a.WarnIfAny(created.Notice)
+			if withoutQuorum {
+				a.Warn(stopWorkersAdvice)
+			}
 			if created.Repaired > 0 {
 				a.Warn("%d chunks in %s were damaged or gone, and were copied again. Check that storage, and verify the older backups.", created.Repaired, loc)
 			}
@@ -313,6 +317,9 @@ content has not arrived yet stays queued.
 Deleted users and revoked tokens come back, and are listed. Pass --keep-revoked
 unless you are undoing their deletion. A new cluster cannot know of them.
 
+Jobs and tasks that have finished or were cancelled since the backup run again,
+and are listed. Pass --keep-ended to keep their results and outputs instead.
+
 The backup's buckets and alert sinks are used only with --take-over, so a drill
 leaves the original cluster alone. Without it, content goes to this cluster's own
 storage.s3, or to its servers' disks.
@@ -320,7 +327,7 @@ storage.s3, or to its servers' disks.
 With --content-only the state is left alone, and only content that the cluster
 lacks is copied. That resumes an interrupted restore, and repairs lost files.`,
 		Example: `  holdfast backup restore --dry-run --key-file backup.key /srv/backup
-  holdfast backup restore --keep-revoked --key-file backup.key /srv/backup
+  holdfast backup restore --keep-revoked --keep-ended --key-file backup.key /srv/backup
   holdfast backup restore --yes --take-over --key-file backup.key s3://backups/holdfast`,
 	}, func(ctx context.Context, b *backup.Backup) error {
 		if contentOnly && flags.dryRun {

@@ -178,6 +178,7 @@ func snapshotSave(ctx context.Context, a *cli.App, cl *client.Client, path strin
 	if saved.Age > 0 {
 		r.Age = saved.Age.String()
 		a.Warn("The node has no leader: this is the state of %s ago, and later writes are missing.", saved.Age.Round(time.Second))
+		a.Warn(stopWorkersAdvice)
 	}
 	a.Besides(path)
 	return a.Emit(r, func() { a.Say("saved %s, %s, sealed", path, cli.Size(saved.Bytes)) })
@@ -198,10 +199,14 @@ only with --take-over.
 What came back is printed and audited. With --keep-revoked, the users, tokens and
 role bindings that this cluster has ended stay ended.
 
-The whole file is verified first. On a terminal this lists what would be removed
-and revived, and asks; otherwise it needs --yes.`,
+Jobs and tasks that have finished or were cancelled since the snapshot run again,
+and later ones are removed. With --keep-ended, those that have ended keep this
+cluster's results and outputs, and their dependents follow from those.
+
+The whole file is verified first. This then lists what is removed, revived and
+run again. On a terminal it asks; otherwise it needs --yes.`,
 		Example: `  holdfast snapshot restore --dry-run --key-file backup.key cluster.hfsnap
-  holdfast snapshot restore --yes --keep-revoked --key-file backup.key cluster.hfsnap`,
+  holdfast snapshot restore --yes --keep-revoked --keep-ended --key-file backup.key cluster.hfsnap`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if info, err := os.Stat(args[0]); err == nil && info.IsDir() {
 				return cli.Usagef("%s is a directory: restore it with 'holdfast backup restore'", args[0])

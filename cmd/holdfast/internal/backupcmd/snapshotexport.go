@@ -46,6 +46,7 @@ servers survive, use the export with the latest write.`,
 			a.Warn("%s", cli.Clean(warning))
 		}
 		a.Besides(path)
+		a.Warn(stopWorkersAdvice)
 		return a.Emit(r, func() { a.Say("exported %s, %s, sealed", path, cli.Size(r.Bytes)) })
 	})
 }

@@ -20,8 +20,9 @@ type restoreFlags struct {
 
 func (r *restoreFlags) add(f *pflag.FlagSet) {
 	f.BoolVarP(&r.yes, "yes", "y", false, "skip the confirmation prompt")
-	f.BoolVar(&r.dryRun, "dry-run", false, "show what would be removed and revived, and change nothing")
+	f.BoolVar(&r.dryRun, "dry-run", false, "show what would be removed, revived and run again, and change nothing")
 	f.BoolVar(&r.KeepRevoked, "keep-revoked", false, "do not revive the users, tokens and role bindings that this cluster has ended since")
+	f.BoolVar(&r.KeepEnded, "keep-ended", false, "do not run again what has ended on this cluster since: keep its results and outputs")
 	f.BoolVar(&r.takeOver, "take-over", false, "this cluster replaces the original: use its buckets and alert sinks")
 }
 
@@ -42,7 +43,7 @@ func reviewRestore(ctx context.Context, a *cli.App, cl *client.Client, flags res
 		return false, err
 	}
 	if flags.yes {
-		checkForNamesakes(ctx, a, cl, state)
+		announceRestore(ctx, a, cl, flags, state)
 	}
 	err := a.Confirm(flags.yes, func() (string, error) {
 		if preview, err := cl.PreviewRestoreWith(ctx, state, flags.RestoreOptions); err == nil {
@@ -63,18 +64,14 @@ func reviewRestore(ctx context.Context, a *cli.App, cl *client.Client, flags res
 	return err == nil, err
 }
 
-// checkForNamesakes is for a restore that shows no preview. A failure does not prevent the restore.
-func checkForNamesakes(ctx context.Context, a *cli.App, cl *client.Client, state io.ReadSeeker) {
-	list, err := cl.Users(ctx)
-	noUsers := client.IsNotFound(err) || err == nil && len(list.Users) == 0
-	if noUsers {
-		return // a preview would upload the state for nothing
-	}
-	preview, err := cl.PreviewRestore(ctx, state)
+// announceRestore is the dry run of a restore that asks nobody. A failure does not prevent the restore.
+func announceRestore(ctx context.Context, a *cli.App, cl *client.Client, flags restoreFlags, state io.ReadSeeker) {
+	preview, err := cl.PreviewRestoreWith(ctx, state, flags.RestoreOptions)
 	if err == nil {
+		printPreview(a, a.Err, preview)
 		warnOfNamesakes(a, preview)
 	} else if !client.IsNotFound(err) {
-		a.Warn("Could not compare the backup's users with this cluster's: %s", cli.Clean(err.Error()))
+		a.Warn("Could not list what the restore changes: %s", cli.Clean(err.Error()))
 	}
 }
 
@@ -106,8 +103,10 @@ func printPreview(a *cli.App, w io.Writer, p *client.RestorePreview) {
 		printChange(w, c)
 	}
 	printChanges(w, keptRevokedHeading, p.KeptRevoked)
+	printChanges(w, "Not run again, because they have ended since", p.KeptEnded)
 	if p.UnknownHistory {
 		a.Warn(unknownHistoryWarning)
+		a.Warn(otherClusterWarning)
 	}
 }
 

@@ -108,6 +108,9 @@ func (b *backupRoutes) previewRestore(ctx context.Context, c *core.Call, in *Res
 	for _, change := range outcome.KeptRevoked {
 		preview.KeptRevoked = append(preview.KeptRevoked, client.RestoreChange(change))
 	}
+	for _, change := range outcome.KeptEnded {
+		preview.KeptEnded = append(preview.KeptEnded, client.RestoreChange(change))
+	}
 	for _, change := range outcome.Changes {
 		preview.Changes = append(preview.Changes, client.RestoreChange(change))
 	}

@@ -124,6 +124,7 @@ func (s *Routes) saveSnapshot(ctx context.Context, c *core.Call, _ *struct{}) (*
 // RestoreParams are those of a restore and of its preview.
 type RestoreParams struct {
 	KeepRevoked bool `query:"keep_revoked" doc:"Do not revive the users, tokens and role bindings that this cluster has ended since the snapshot"`
+	KeepEnded   bool `query:"keep_ended" doc:"Keep this cluster's results of the tasks and jobs that have ended since the snapshot, instead of running them again"`
 }
 
 type restoreInput struct {
@@ -138,6 +139,9 @@ func (s *Routes) restore(ctx context.Context, c *core.Call, r io.Reader, params 
 	}
 	if params.KeepRevoked {
 		return nil, problem.InvalidAt("query.keep_revoked", "is not supported by this server")
+	}
+	if params.KeepEnded {
+		return nil, problem.InvalidAt("query.keep_ended", "is not supported by this server")
 	}
 	return nil, s.backend.RestoreSnapshot(ctx, r)
 }
