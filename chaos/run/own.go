@@ -22,6 +22,7 @@ type own struct {
 	lab *fault.Lab
 	// canary is a secret of the run's tasks; no disk may have it in clear.
 	canary string
+	ledger *workload.Ledger
 }
 
 // startOwn makes the cluster.
@@ -56,7 +57,7 @@ func (r *runner) startOwn(ctx context.Context) (err error) {
 		Needs: r.scn.Needs(), Rootless: r.rootless, Seed: r.opt.Seed, Log: r.opt.Log, History: r.hist,
 		Note: func(format string, args ...any) { r.note(format, args...) },
 	})
-	r.field = &own{r, lab, "canary-" + rand.Text()}
+	r.field = &own{r: r, lab: lab, canary: "canary-" + rand.Text()}
 	return err
 }
 
@@ -64,6 +65,7 @@ func (o *own) reach(cfg *workload.Config) (err error) {
 	if cfg.Ledger, err = workload.NewLedger(o.r.opt.Out); err != nil {
 		return err
 	}
+	o.ledger = cfg.Ledger
 	_, cfg.Token, cfg.CAPin = o.lab.Access()
 	cfg.Canary, cfg.Host = o.canary, o.host
 	for _, n := range o.lab.Nodes() {

@@ -258,6 +258,9 @@ func (r *runner) cluster(ctx context.Context) error {
 		return err
 	}
 	r.settle(ctx)
+	if o, isOwn := r.field.(*own); isOwn && r.scn.Workload.Drill != "" {
+		return o.drill(ctx)
+	}
 	return nil
 }
 

@@ -24,6 +24,9 @@ type Files struct {
 	SaveMiB     int  `yaml:"save_mib,omitempty" json:"save_mib,omitempty"`
 }
 
+// DrillWorkers has the values of Workload.Drill, and how many workers each needs.
+var DrillWorkers = map[string]int{"power-down": 2, "cut-off": 5, "restore": 1}
+
 // shapesHosts reports whether the scenario has workers or limited links, which only the
 // live tier's switch provides.
 func (s *Scenario) shapesHosts() bool {
@@ -53,7 +56,12 @@ func (s *Scenario) filesProblem() (field string, err error) {
 	badDelay := func(l HostLink) bool { return l.Delay < 0 || l.Delay.D() > time.Second }
 	hasFiles := f != Files{}
 	validRatio := b.SentRatio == 0 || b.SentRatio >= 1
+	drillWorkers, knownDrill := DrillWorkers[s.Workload.Drill]
 	switch {
+	case s.Workload.Drill != "" && !knownDrill:
+		return "workload.drill", fmt.Errorf("%q: want power-down, cut-off or restore", s.Workload.Drill)
+	case c.Workers < drillWorkers:
+		return "workload.drill", fmt.Errorf("it needs cluster.workers of at least %d", drillWorkers)
 	case badDelay(c.ServerLink):
 		return "cluster.server_link.delay", errors.New("from 0s to 1s")
 	case badDelay(c.WorkerLink):

@@ -67,6 +67,8 @@ type Workload struct {
 	Devices int `yaml:"devices,omitempty" json:"devices,omitempty"`
 	// Appenders is a number of jobs that append to a shared directory; live only.
 	Appenders int `yaml:"appenders,omitempty" json:"appenders,omitempty"`
+	// Drill is an operator's procedure that follows the run, while jobs append to a shared directory; see DrillWorkers.
+	Drill string `yaml:"drill,omitempty" json:"drill,omitempty"`
 	// Preemptible is a number of such tasks, which a stream of ordinary ones preempts; live only.
 	Preemptible int `yaml:"preemptible,omitempty" json:"preemptible,omitempty"`
 }

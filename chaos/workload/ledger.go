@@ -54,6 +54,9 @@ func BootClock() (time.Duration, error) {
 	return d, nil
 }
 
+// Dir returns the ledger's directory on the host.
+func (l *Ledger) Dir() string { return l.dir }
+
 // grant is the ledger in a task's sandbox.
 func (l *Ledger) grant() []client.Mount {
 	return []client.Mount{{Source: l.dir, Target: "/ledger", Writable: true}}
