@@ -51,3 +51,7 @@ up a
 holdfast config set practice --addr 127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703,127.0.0.1:7704 \
   --ca-cert ~/hf/a/ca.crt --token-file ~/hf/admin.token
 holdfast config use practice
+
+if [ "$(id -u)" != 0 ]; then
+  echo "warning: the practice cluster cannot run tasks without root. Clean up as the top of practice.sh says, and start again in a root shell." >&2
+fi
