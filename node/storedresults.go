@@ -34,6 +34,7 @@ func (f folder) storedResults() string { return f.path("results") }
 type storedResults struct {
 	mu      sync.Mutex // held during a call, so that no registration overtakes it
 	loaded  bool
+	done    bool // the file is gone, or was never there
 	pending []fsm.Report
 }
 
@@ -105,13 +106,13 @@ func (n *Node) reportStoredResults(ctx context.Context) error {
 	defer stored.mu.Unlock()
 	if !stored.loaded {
 		var err error
-		stored.loaded = true
 		stored.pending, err = readResults(path, n.creds.storeKey)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		stored.loaded, stored.done = true, errors.Is(err, fs.ErrNotExist)
+		if err != nil && !stored.done {
 			n.log.Error("could not read the results that were stored at the last stop, so their tasks may run again", "file", path, "error", err)
 		}
 	}
-	if len(stored.pending) == 0 {
+	if stored.done {
 		return nil
 	}
 	for len(stored.pending) > 0 {
@@ -125,6 +126,7 @@ func (n *Node) reportStoredResults(ctx context.Context) error {
 		}
 		stored.pending = stored.pending[1:]
 	}
+	stored.done = true
 	if err := os.Remove(path); err != nil { // reporting them again changes nothing
 		n.log.Warn("could not remove the results that have been reported", "error", err)
 	}
