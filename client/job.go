@@ -84,6 +84,8 @@ type Job struct {
 	Held        bool       `json:"held,omitempty" doc:"An unfinished step starts no tasks until the job is released"`
 	ReusedFrom  string     `json:"reused_from,omitempty" doc:"The job that it was submitted to reuse"`
 
+	Locks []JobLock `json:"locks,omitempty" doc:"What only an operator can change"`
+
 	WaitingFor *WaitReason `json:"waiting_for,omitempty" doc:"Why an unfinished job has no running task"`
 	SlurmFiles *SlurmFiles `json:"slurm_files,omitempty" doc:"Of a Slurm job's first failed task, for a caller who may see it; omitted from lists"`
 

@@ -40,6 +40,17 @@ type JobUpdate struct {
 	MaxParallel *int     `json:"max_parallel,omitempty" minimum:"0" maximum:"1000000" doc:"Most tasks of an array queued or running at once; 0 is no limit"`
 	Held        *bool    `json:"held,omitempty" doc:"While true, no task starts; those that run go on"`
 	TaskLimits
+
+	LostAfter Duration `json:"lost_after,omitempty" doc:"New tolerance, at most 24h; a running attempt keeps a longer one. From feature level 13"`
+	Lock      bool     `json:"lock,omitempty" doc:"Only an operator can change these fields again. Requires override-job, and feature level 13"`
+}
+
+// JobLock is a field of a JobUpdate that only an operator can change. An operator's update of
+// that field without Lock removes it.
+type JobLock struct {
+	Field string   `json:"field" example:"held"`
+	By    string   `json:"by"`
+	Steps []string `json:"steps"`
 }
 
 // UpdateJob changes a job that has not finished.

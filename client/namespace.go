@@ -37,6 +37,9 @@ type Quota struct {
 	Reclaim *bool `json:"reclaim,omitempty" doc:"Let preemptible tasks within the quota preempt those of namespaces that are beyond theirs; default false"`
 
 	DefaultAwaitBackground *bool `json:"default_await_background,omitempty" doc:"Give await_background to each new task without kill_background; default false"`
+
+	// A nil MaxTimeout makes SetQuota keep the limit. Zero removes it.
+	MaxTimeout *Duration `json:"max_timeout,omitempty" doc:"Longest timeouts.run of a task, and that of a new task without one; from feature level 13"`
 }
 
 // NamespaceUsage is what counts against a Quota.

@@ -28,6 +28,8 @@ type TaskUpdate struct {
 	Timeout  Duration `json:"timeout,omitempty" doc:"New run timeout, counted from the start of each attempt"`
 	Priority *int     `json:"priority,omitempty" minimum:"0" maximum:"100"`
 	TaskLimits
+
+	LostAfter Duration `json:"lost_after,omitempty" doc:"New tolerance, at most 24h; a running attempt keeps a longer one. From feature level 13"`
 }
 
 // UpdateTask changes a task that has not finished.

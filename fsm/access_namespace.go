@@ -73,6 +73,8 @@ func (c *PutNamespace) validate() error {
 		return fmt.Errorf("the default for --lost-after is %v, want up to %v, or 0 for none", q.DefaultLostAfter, MaxLostAfter)
 	case q.MaxGrace < 0 || q.MaxGrace > MaxDuration:
 		return fmt.Errorf("the longest --grace is %v, want a positive duration, or 0 for no limit", q.MaxGrace)
+	case q.MaxTimeout < 0 || q.MaxTimeout > MaxDuration:
+		return fmt.Errorf("the longest --timeout is %v, want up to %v, or 0 for no limit", q.MaxTimeout, MaxDuration)
 	case q.MaxPriority > maxPriority:
 		return fmt.Errorf("the highest priority is %d, want 1 to %d, or 0 for no limit", q.MaxPriority, maxPriority)
 	case max(q.DefaultMaxCPUMillis, q.MaxCPUCeilingMillis) > maxTaskCPUMillis:
@@ -87,6 +89,9 @@ func (c *PutNamespace) validate() error {
 }
 
 func (c *PutNamespace) featureLevel() uint32 {
+	if c.Quota.MaxTimeout != 0 {
+		return maxTimeoutLevel
+	}
 	if c.Quota.DefaultAwaitBackground {
 		return backgroundLevel
 	}

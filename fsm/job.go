@@ -31,6 +31,8 @@ type Job struct {
 	Pairings Pairings `cbor:"220,keyasint,omitempty"` // of the plan's Joins
 
 	Orders []startOrder `cbor:"340,keyasint,omitempty"` // of the steps that have an Order
+
+	Locks []StepLock `cbor:"700,keyasint,omitempty"` // at most one for each step and field
 }
 
 // StepProgress is the state of a step.

@@ -15,7 +15,11 @@ type RerunJob struct {
 	Unsuccessful bool     `cbor:"3,keyasint,omitempty"` // selects what did not succeed; the job must have finished
 	Steps        []int    `cbor:"4,keyasint,omitempty"` // selects their tasks, in any state
 	Positions    []int    `cbor:"5,keyasint,omitempty"` // if set, only these of Steps; ascending
+
+	Operator bool `cbor:"700,keyasint,omitempty"` // as in UpdateJob; the locks stay
 }
+
+func (c *RerunJob) featureLevel() uint32 { return levelIf(c.Operator, LockLevel) }
 
 func (c *RerunJob) validate() error {
 	if !slices.IsSorted(c.Positions) {
@@ -44,6 +48,9 @@ var CmdRerunJob = DefineCommand(26, "rerun_job", RerunLevel, func(tx *Tx, c *Rer
 	}
 	if tx.repeatsUnasked(&j, c) {
 		return refuse(CodeConflict, "job %s has --no-requeue", j.ID)
+	}
+	if r := j.checkRerunLocks(c); r.Code != OK {
+		return r
 	}
 	if r := tx.replaceSpecs(&j, c.Specs); r.Code != OK {
 		return r

@@ -170,6 +170,10 @@ var CmdFireSchedule = DefineCommand(147, "fire_schedule", 2, func(tx *Tx, c *Fir
 	if s.RanTo != 0 && s.RanFrom <= c.At && c.At <= s.RanTo {
 		s.Skipped = "it already ran while the cluster's time was ahead"
 	}
+	plan, refusal := tx.planOfTick(&s)
+	if refusal.Code != OK && s.Skipped == "" {
+		s.Skipped, failed = refusal.Detail, true
+	}
 	if earlier, ok := tx.editJob(s.UnfinishedJob(tx)); ok && s.Skipped == "" {
 		switch s.Rules.Overlap {
 		case OverlapWait:
@@ -181,7 +185,7 @@ var CmdFireSchedule = DefineCommand(147, "fire_schedule", 2, func(tx *Tx, c *Fir
 		}
 	}
 	if s.Skipped == "" {
-		r := tx.submitJob(Job{Owner: s.Owner, Plan: s.Plan, Schedule: s.Name, ScheduledAt: c.At})
+		r := tx.submitJob(Job{Owner: s.Owner, Plan: plan, Schedule: s.Name, ScheduledAt: c.At})
 		s.LastJob, s.Skipped = cmp.Or(JobID(r.First), s.LastJob), r.Detail
 		failed = r.Code != OK
 	}
@@ -268,7 +272,11 @@ var CmdRunSchedule = DefineCommand(152, "run_schedule", 3, func(tx *Tx, ref *Sch
 	if earlier := s.UnfinishedJob(tx); earlier != 0 && s.Rules.Overlap != OverlapAllow {
 		return unfinishedJob(earlier)
 	}
-	r = tx.submitJob(Job{Owner: tx.Principal(), Plan: s.Plan, Schedule: s.Name, ScheduledAt: tx.Now()})
+	plan, r := tx.planOfTick(&s)
+	if r.Code != OK {
+		return r
+	}
+	r = tx.submitJob(Job{Owner: tx.Principal(), Plan: plan, Schedule: s.Name, ScheduledAt: tx.Now()})
 	s.LastJob, s.Skipped = JobID(r.First), ""
 	Schedules.Put(tx, s)
 	return r

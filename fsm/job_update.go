@@ -16,10 +16,15 @@ type UpdateJob struct {
 
 	Limits TaskLimits `cbor:"29,keyasint,omitzero"` // attempts that have begun keep theirs
 	Held   *bool      `cbor:"30,keyasint,omitempty"`
+
+	LostAfter time.Duration `cbor:"700,keyasint,omitempty"` // an attempt that may be running never gets less than it has
+	Operator  bool          `cbor:"701,keyasint,omitempty"` // the principal may change what is locked
+	Lock      bool          `cbor:"702,keyasint,omitempty"` // with Operator: lock the fields that this sets
 }
 
 func (c *UpdateJob) featureLevel() uint32 {
-	return max(levelIf(c.Limits != TaskLimits{} || c.Held != nil, SteeringLevel), c.Limits.featureLevel())
+	return max(levelIf(c.Limits != TaskLimits{} || c.Held != nil, SteeringLevel), c.Limits.featureLevel(),
+		levelIf(c.Operator || c.Lock, LockLevel), levelIf(c.LostAfter != 0, NewToleranceLevel))
 }
 
 // CmdUpdateJob applies an UpdateJob.
@@ -34,14 +39,15 @@ var CmdUpdateJob = DefineCommand(27, "update_job", RerunLevel, func(tx *Tx, c *U
 	releases := c.Held != nil && !*c.Held
 	for step := range j.Steps {
 		if releases && j.Steps[step].State.Terminal() { // it may have ended while held, and may be retried
-			spec := j.Plan.Steps[step].Template()
-			spec.Shape.Held = false
-			specs[step], _ = Marshal(spec) // it was decoded from CBOR
+			specs[step] = j.releaseEnded(step, c)
 		}
 		if j.Steps[step].State.Terminal() || !slices.Contains(c.Steps, step) {
 			continue
 		}
 		changed = append(changed, step)
+		if r := tx.settleLocks(&j, step, c); r.Code != OK {
+			return r
+		}
 		spec := j.Plan.Steps[step].Template()
 		c.Change(spec)
 		if r := tx.fitsQuota(&spec.Shape); r.Code != OK && c.Limits != (TaskLimits{}) {

@@ -303,6 +303,15 @@ const (
 // ExtraGroupsLevel is the feature level of User.ExtraHostGroups.
 const ExtraGroupsLevel = 13
 
+// LockLevel is the feature level of Job.Locks, and of the commands' field Operator.
+const LockLevel = 13
+
+// maxTimeoutLevel is the feature level of Quota.MaxTimeout.
+const maxTimeoutLevel = 13
+
+// NewToleranceLevel is the feature level from which an update can change a tolerance.
+const NewToleranceLevel = 13
+
 // KeepEndedLevel is the feature level from which every leader honours RestoreOptions.KeepEnded.
 const KeepEndedLevel = 13
 

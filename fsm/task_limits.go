@@ -67,6 +67,11 @@ func (m *machine) retryWithMoreMemory(t *task) (retried bool) {
 	if more <= t.shape.MemoryBytes || t.shape.BurstMemoryBytes != 0 {
 		return false
 	}
+	grown := t.shape.Shape
+	grown.MemoryBytes = more
+	if r := m.checkTaskLocks(t, &grown); r.Code != OK {
+		return false
+	}
 	m.requeue(t, m.now)
 	more = max(more, t.shape.MemoryBytes) // an update of its job may just have reached it
 	m.updateTask(t, &UpdateJob{Limits: TaskLimits{MemoryBytes: more}})

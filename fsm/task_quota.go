@@ -31,6 +31,8 @@ type Quota struct {
 	SeparateGPUs Devices `cbor:"441,keyasint,omitempty"`
 
 	DefaultAwaitBackground bool `cbor:"500,keyasint,omitempty"` // of Spec.AwaitBackground
+
+	MaxTimeout time.Duration `cbor:"700,keyasint,omitempty"` // the default and the ceiling of a new task's Shape.RunTimeout
 }
 
 // AwaitsBackground returns a spec's AwaitBackground, or else the namespace's default.
@@ -61,6 +63,12 @@ func (q Quota) CapGrace(grace time.Duration) time.Duration {
 		return grace
 	}
 	return min(grace, q.MaxGrace)
+}
+
+// ExceedsTimeout reports whether a run timeout is beyond the ceiling, and also beyond the one that
+// the work had before. Zero means no timeout, so new work passes the ceiling itself as before.
+func (q Quota) ExceedsTimeout(timeout, before time.Duration) bool {
+	return q.MaxTimeout != 0 && before != 0 && timeout > max(q.MaxTimeout, before)
 }
 
 // ApplyCaps lowers a stored spec to the caps that its namespace has now. It also applies the

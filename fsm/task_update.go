@@ -12,12 +12,18 @@ type UpdateTask struct {
 
 	Limits   TaskLimits `cbor:"29,keyasint,omitzero"` // only of a queued task
 	Priority *uint8     `cbor:"30,keyasint,omitempty"`
+
+	LostAfter time.Duration `cbor:"700,keyasint,omitempty"` // as in UpdateJob
+	Operator  bool          `cbor:"701,keyasint,omitempty"` // likewise; its job's locks stay
 }
 
-func (c *UpdateTask) steers() bool { return c.Limits != TaskLimits{} || c.Priority != nil }
+func (c *UpdateTask) steers() bool {
+	return c.Limits != TaskLimits{} || c.Priority != nil || c.LostAfter != 0
+}
 
 func (c *UpdateTask) featureLevel() uint32 {
-	return max(levelIf(c.steers(), SteeringLevel), c.Limits.featureLevel())
+	return max(levelIf(c.steers(), SteeringLevel), c.Limits.featureLevel(),
+		levelIf(c.Operator, LockLevel), levelIf(c.LostAfter != 0, NewToleranceLevel))
 }
 
 func (c *UpdateTask) validate() error {
@@ -28,7 +34,7 @@ func (c *UpdateTask) validate() error {
 }
 
 func (c *UpdateTask) asJobUpdate() *UpdateJob {
-	return &UpdateJob{RunTimeout: c.RunTimeout, Priority: c.Priority, Limits: c.Limits}
+	return &UpdateJob{RunTimeout: c.RunTimeout, Priority: c.Priority, Limits: c.Limits, LostAfter: c.LostAfter}
 }
 
 // Change applies the update to a spec.
@@ -45,9 +51,12 @@ var CmdUpdateTask = DefineCommand(101, "update_task", UpdateTaskLevel, func(tx *
 	case t.state == Running && c.Limits != TaskLimits{}:
 		return refuse(CodeConflict, "task %s has started, so its devices, CPUs, memory and disk cannot change: cancel it, and submit it again", c.ID)
 	}
+	changed := Spec{Shape: t.shape.Shape}
+	c.Change(&changed)
+	if r := tx.checkTaskLocks(t, &changed.Shape); r.Code != OK && !c.Operator {
+		return r
+	}
 	if c.steers() {
-		changed := Spec{Shape: t.shape.Shape}
-		c.Change(&changed)
 		if err := changed.Shape.Validate(); err != nil {
 			return refuse(CodeInvalid, "%v", err)
 		}
@@ -87,6 +96,9 @@ func (c *UpdateJob) Change(spec *Spec) {
 	if c.Priority != nil {
 		spec.Shape.Priority = *c.Priority
 	}
+	if c.LostAfter != 0 {
+		spec.Shape.LostAfter = c.LostAfter
+	}
 	if c.Held != nil {
 		spec.Shape.Held = *c.Held
 	}
@@ -94,7 +106,7 @@ func (c *UpdateJob) Change(spec *Spec) {
 }
 
 // updateTask gives an unfinished task a new spec and shape. A running attempt is
-// assigned again, which tells its worker the new timeout.
+// assigned again, which tells its worker the new timeout and tolerance.
 func (m *machine) updateTask(t *task, c *UpdateJob) {
 	var spec Spec
 	if t == nil || Unmarshal(t.spec, &spec) != nil {
@@ -104,6 +116,11 @@ func (m *machine) updateTask(t *task, c *UpdateJob) {
 	if t.state == Running {
 		change.Limits = TaskLimits{} // its node and its namespace count what it has
 	}
+	mayBeRunning := t.state == Running || t.stopping > 0
+	if mayBeRunning && c.LostAfter != 0 {
+		change.LostAfter = 0
+		spec.Shape.lengthenTolerance(c.LostAfter, t.lost)
+	}
 	change.Change(&spec)
 	encodedShape, _ := Marshal(spec.Shape) // both were decoded from CBOR
 	encodedSpec, _ := Marshal(spec)
@@ -111,6 +128,19 @@ func (m *machine) updateTask(t *task, c *UpdateJob) {
 		return
 	}
 	_ = m.replaceTaskSpec(t, encodedShape, encodedSpec) // the step's own spec, with the same change, was valid
+}
+
+// lengthenTolerance gives an attempt at least some tolerance, and at no age less than it had:
+// its worker may rely on that. lost is its task's count of lost attempts.
+func (s *Shape) lengthenTolerance(least time.Duration, lost uint32) {
+	if s.LostAfter != 0 || least >= maxGrownTolerance {
+		s.LostAfter = max(s.LostAfter, s.MinLostAfter, least)
+		return
+	}
+	if lost > 0 && s.MinLostAfter == 0 {
+		least = max(least, maxDefaultLostAfter) // the most that its losses have given it
+	}
+	s.MinLostAfter = max(s.MinLostAfter, least) // it still grows with the attempt's age
 }
 
 func (m *machine) replaceTaskSpec(t *task, encodedShape, encodedSpec []byte) error {

@@ -146,6 +146,7 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 		// nothing; or an older state was restored, which waits for one.
 		if a := w.attempts[item.Key]; a != nil {
 			w.updateTimeout(a, item.Spec)
+			a.lengthenTolerance(item.Tolerance)
 		} else {
 			w.endUnstarted(item.Key, fsm.EndLost, "this worker had an attempt of that number before")
 		}

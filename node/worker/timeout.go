@@ -76,6 +76,12 @@ func (w *Worker) updateTimeout(a *attempt, encoded []byte) {
 	}
 }
 
+// lengthenTolerance adopts the tolerance of a repeated assignment, which the leader sends only once it is
+// committed. The attempt's deadline moves with the next renewal. The caller holds mu, and a lease.
+func (a *attempt) lengthenTolerance(t fsm.Tolerance) {
+	a.tolerance = fsm.Tolerance{Least: max(a.tolerance.Least, t.Least), Most: max(a.tolerance.Most, t.Most)}
+}
+
 // Timeout returns the attempt's run timeout, which an update of its job can change
 // from that of Spec. It is 0 if there is none.
 func (r Run) Timeout() time.Duration {

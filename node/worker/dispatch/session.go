@@ -249,17 +249,21 @@ func (s *session) welcome(hello *protocol.Hello, term uint64, leaseTime int64) e
 		}
 	}
 	changes = slices.DeleteFunc(changes, func(c fsm.Change) bool {
-		return has[protocol.Key{Task: c.Task, Attempt: c.Attempt}] && !s.mayHaveNewTimeout(c)
+		return has[protocol.Key{Task: c.Task, Attempt: c.Attempt}] && !s.mayBeUpdated(c)
 	})
 	s.notify(changes)
 	return nil
 }
 
-// mayHaveNewTimeout reports whether an attempt's task or job could have been updated while its
+// mayBeUpdated reports whether an attempt's task or job could have been updated while its
 // worker had no session. Assigning it again tells the worker.
-func (s *session) mayHaveNewTimeout(c fsm.Change) bool {
+func (s *session) mayBeUpdated(c fsm.Change) bool {
 	view, ok := s.hub.cfg.State.Task(c.Task)
-	return ok && c.Kind == fsm.ChangeAssigned && view.Shape != nil && view.Shape.RunTimeout > 0
+	if !ok || c.Kind != fsm.ChangeAssigned || view.Shape == nil {
+		return false
+	}
+	hasTolerance := view.Shape.LostAfter+view.Shape.MinLostAfter > 0 && !view.Shape.IsWorkspace()
+	return view.Shape.RunTimeout > 0 || hasTolerance
 }
 
 // read takes the worker's messages until the stream ends.

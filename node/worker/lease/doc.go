@@ -53,6 +53,9 @@
 //
 // The leader sends the tolerance with the assignment. It follows from the task's shape,
 // its count of lost attempts and the feature level, of which none ever falls.
+// An update can lengthen it (fsm.UpdateJob.LostAfter). The leader repeats the assignment only
+// from the committed shape, and a worker takes an assignment only while it holds a lease, so
+// before any expiry is decided. Every later decision reads the longer tolerance.
 //
 // The least tolerance of a workspace is part of its committed shape (MinLostAfter),
 // which no task has until every node knows the field. Stopping such a workspace

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -150,7 +151,11 @@ refused.`,
 		if err := apply(&quota); err != nil || quota == n.Quota {
 			return n, err
 		}
-		return cl.SetQuota(ctx, n.Name, quota)
+		changed, err := cl.SetQuota(ctx, n.Name, quota)
+		if err == nil && quota.DefaultLostAfter > n.Quota.DefaultLostAfter {
+			a.Note("work that was submitted earlier keeps its tolerance: raise it with 'holdfast job update ID --lost-after %v'", time.Duration(quota.DefaultLostAfter))
+		}
+		return changed, err
 	}, func(n *client.Namespace) { showNamespaces(a, *n) })
 	return c
 }

@@ -21,6 +21,7 @@ func capFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 	lostAfter := f.Duration("default-lost-after", 0, "the --lost-after of a task that gives none; 0 goes by its age")
 	await := f.Bool("default-await-background", false, "give --await-background to each new task without --kill-background")
 	grace := f.Duration("max-grace", 0, "longest --grace of a task; 0 is no limit")
+	timeout := f.Duration("max-timeout", 0, "longest --timeout of a task, and that of a new task without one; 0 is no limit")
 	borrow := f.Bool("borrow", false, "let preemptible tasks exceed the quota, on capacity that nobody else wants")
 	reclaim := f.Bool("reclaim", false, "let preemptible tasks within the quota preempt those of namespaces that are beyond theirs")
 	setCPUs := func(name string, millis *int64) error {
@@ -52,6 +53,12 @@ func capFlags(f *pflag.FlagSet) (apply func(*client.Quota) error) {
 		if f.Changed("max-grace") {
 			q.MaxGrace = client.Duration(*grace)
 		}
+		if *timeout < 0 {
+			return cli.Usagef("--max-timeout must be positive, or 0 for no limit")
+		}
+		if f.Changed("max-timeout") {
+			q.MaxTimeout = new(client.Duration(*timeout))
+		}
 		if f.Changed("default-await-background") {
 			q.DefaultAwaitBackground = await
 		}
@@ -81,6 +88,9 @@ func describeCaps(q client.Quota) string {
 	}
 	if q.DefaultAwaitBackground != nil && *q.DefaultAwaitBackground {
 		caps = append(caps, "await-background by default")
+	}
+	if q.MaxTimeout != nil && *q.MaxTimeout > 0 {
+		caps = append(caps, fmt.Sprintf("timeout up to %v", time.Duration(*q.MaxTimeout)))
 	}
 	if q.MaxGrace > 0 {
 		caps = append(caps, fmt.Sprintf("grace up to %v", time.Duration(q.MaxGrace)))

@@ -81,7 +81,8 @@ func sayJobState(a *cli.App, j *client.Job) { a.Say("job %s %s", j.ID, j.State) 
 
 func ShowJob(a *cli.App, j *client.Job) {
 	a.Fields("ID", j.ID, "Name", j.Name, "State", stateWithHold(j.State, j.Held), "Namespace", j.Namespace, "Owner", j.Owner, "Schedule", j.Schedule,
-		"Tick", cli.Stamp(j.ScheduledAt), "Submitted", cli.Stamp(&j.SubmittedAt), "Finished", cli.Stamp(j.FinishedAt), "Tasks", taskCounts(j.Tasks), "Reuses", j.ReusedFrom)
+		"Tick", cli.Stamp(j.ScheduledAt), "Submitted", cli.Stamp(&j.SubmittedAt), "Finished", cli.Stamp(j.FinishedAt), "Tasks", taskCounts(j.Tasks), "Reuses", j.ReusedFrom,
+		"Locked", describeLocks(j))
 	fmt.Fprintln(a.Out)
 	t := a.Table("STEP", "STATE", "TASKS", "NEEDS", "REASON")
 	for _, s := range j.Steps {

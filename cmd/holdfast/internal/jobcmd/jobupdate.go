@@ -2,6 +2,7 @@ package jobcmd
 
 import (
 	"context"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,25 +16,31 @@ func jobUpdateCmd(a *cli.App) *cobra.Command {
 		Use: "update ID", Short: "Change a job's timeout, priority, limits or parallelism", Args: cli.ExactArgs(1),
 		Long: `Change the unfinished steps of a job, including its queued and running tasks.
 Running tasks keep their GPUs, CPUs, memory and disk, and a lower --max-parallel
-lets them finish. The policy must allow the new values.`,
-		Example: "  holdfast job update j12 --timeout 6h\n  holdfast job update j12 --max-parallel 20 --priority 30\n  holdfast job update j12 --step align --memory 8GiB",
+lets them finish. The policy must allow the new values.
+
+An operator may exceed the namespace's --max-timeout, and may --lock the change.
+An operator's later change of the same value without --lock removes the lock.`,
+		Example: "  holdfast job update j12 --timeout 6h\n  holdfast job update j12 --max-parallel 20 --priority 30\n  holdfast job update j12 --step align --memory 8GiB" +
+			"\n  holdfast job update j12 --lost-after 2h\n  holdfast job update j12 --priority 10 --lock",
 	}
 	f := c.Flags()
 	read := clispec.UpdateFlags(f)
 	parallel := f.Int("max-parallel", 0, "most tasks of an array at once; 0 is no limit")
 	step := f.String("step", "", "change only this step")
+	lock := f.Bool("lock", false, "let only an operator change these values again")
 	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Job, error) {
 		each, err := read()
 		if err != nil {
 			return nil, err
 		}
-		update := client.JobUpdate{Step: *step, Timeout: each.Timeout, Priority: each.Priority, TaskLimits: each.TaskLimits}
+		update := client.JobUpdate{Step: *step, Timeout: each.Timeout, Priority: each.Priority, LostAfter: each.LostAfter, TaskLimits: each.TaskLimits}
 		if f.Changed("max-parallel") {
 			update.MaxParallel = parallel
 		}
 		if update == (client.JobUpdate{Step: *step}) {
-			return nil, cli.Usagef("give --timeout, --priority, --max-parallel, --gpus, --cpus, --memory or --disk")
+			return nil, cli.Usagef("give --timeout, --priority, --max-parallel, --lost-after, --gpus, --cpus, --memory or --disk")
 		}
+		update.Lock = *lock
 		return cl.UpdateJob(ctx, args[0], update)
 	}, func(j *client.Job) { a.Say("job %s updated", j.ID) })
 	return c
@@ -44,7 +51,7 @@ func jobHoldCmd(a *cli.App) *cobra.Command {
 		Use: "hold ID", Short: "Keep a job's tasks from starting", Args: cli.ExactArgs(1),
 		Long: `Keep a job's tasks from starting, until 'holdfast job release'. Running tasks go on,
 but their batches end after them. A queue timeout keeps counting.`,
-		Example: "  holdfast job hold j12\n  holdfast job hold j12 --step publish",
+		Example: "  holdfast job hold j12\n  holdfast job hold j12 --step publish\n  holdfast job hold j12 --lock",
 	}
 	return withHeld(a, c, true, "held")
 }
@@ -57,10 +64,27 @@ func jobReleaseCmd(a *cli.App) *cobra.Command {
 // withHeld makes a command hold or release a job.
 func withHeld(a *cli.App, c *cobra.Command, held bool, done string) *cobra.Command {
 	step := c.Flags().String("step", "", "only this step")
+	var lock bool
+	if held {
+		c.Flags().BoolVar(&lock, "lock", false, "let only an operator release it")
+	}
 	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Job, error) {
-		return cl.UpdateJob(ctx, args[0], client.JobUpdate{Step: *step, Held: &held})
+		return cl.UpdateJob(ctx, args[0], client.JobUpdate{Step: *step, Held: &held, Lock: lock})
 	}, func(j *client.Job) { a.Say("job %s %s", j.ID, done) })
 	return c
+}
+
+// describeLocks is empty for a job without locks.
+func describeLocks(j *client.Job) string {
+	var locks []string
+	for _, l := range j.Locks {
+		text := l.Field
+		if len(l.Steps) < len(j.Steps) {
+			text += " of " + strings.Join(l.Steps, ", ")
+		}
+		locks = append(locks, text+" by "+l.By)
+	}
+	return strings.Join(locks, "; ")
 }
 
 func stateWithHold(state string, held bool) string {

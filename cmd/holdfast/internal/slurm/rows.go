@@ -292,6 +292,8 @@ func (r *Row) reason() string {
 		return "None"
 	case step.WaitingFor.Is(client.WaitNever):
 		return "DependencyNeverSatisfied"
+	case r.Job.Held && slices.ContainsFunc(r.Job.Locks, func(l client.JobLock) bool { return l.Field == "held" }):
+		return "JobHeldAdmin"
 	case r.Job.Held:
 		return "JobHeldUser"
 	case step.WaitingFor.Is(client.WaitNeeds):
@@ -311,6 +313,8 @@ func (r *Row) WhyElementWaits() string {
 	switch r.reason() {
 	case "JobHeldUser":
 		return "its job is held: see scontrol release"
+	case "JobHeldAdmin":
+		return "its job is held, and only an operator can release it"
 	case "JobArrayTaskLimit":
 		return fmt.Sprintf("its array runs at most %d elements at once", r.Job.Steps[0].MaxParallel)
 	}

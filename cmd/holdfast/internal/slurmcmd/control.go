@@ -159,6 +159,7 @@ func scontrol() command {
   show node [NAME]       also show partition [NAME], show config and ping
   show hostnames LIST    expand a list such as gpu[01-04]
   hold ID...             start no more of a job or a whole array
+  uhold ID...            likewise, but its owner may release somebody else's hold
   release ID...
   requeue ID...          run it again from the start
 
@@ -194,7 +195,7 @@ func (in *invocation) scontrol(ctx context.Context) error {
 		act = in.showJob
 	case verb == "hold" || verb == "uhold" || verb == "release":
 		act = func(ctx context.Context, ref slurm.Ref, rows []slurm.Row) error {
-			return in.hold(ctx, ref, rows, verb != "release")
+			return in.hold(ctx, ref, rows, verb)
 		}
 	case verb == "requeue":
 		act = in.requeue
@@ -254,7 +255,7 @@ func (in *invocation) describe(rows []slurm.Row, ofJob string) {
 // slurmAdvice names sbatch's options in a task's message.
 var slurmAdvice = strings.NewReplacer("--memory (resources.memory_bytes)", "--mem", "--disk (disk_bytes)", "--tmp", "--timeout (timeouts.run)", "--time", "--pids (resources.pids)", "--cpus-per-task")
 
-func (in *invocation) hold(ctx context.Context, ref slurm.Ref, rows []slurm.Row, held bool) error {
+func (in *invocation) hold(ctx context.Context, ref slurm.Ref, rows []slurm.Row, verb string) error {
 	job := rows[0].Job
 	if !ref.IsWholeJob() {
 		return fmt.Errorf("an array is held and released as a whole: name job %d", rows[0].Number())
@@ -262,8 +263,19 @@ func (in *invocation) hold(ctx context.Context, ref slurm.Ref, rows []slurm.Row,
 	if job.Terminal() {
 		return fmt.Errorf("job %d has already finished", ref.Job)
 	}
-	_, err := in.api.UpdateJob(ctx, job.ID, client.JobUpdate{Held: &held})
-	return err
+	update := client.JobUpdate{Held: new(verb != "release"), Lock: verb == "hold" && !job.Mine}
+	_, err := in.api.UpdateJob(ctx, job.ID, update)
+	refused := client.HasCode(err, client.CodeInvalid) || client.IsForbidden(err) || client.IsConflict(err)
+	if !update.Lock || !refused {
+		return err
+	}
+	// The cluster may be below feature level 13, or the caller's custom role or scopes may be from then.
+	update.Lock = false
+	if _, err := in.api.UpdateJob(ctx, job.ID, update); err != nil {
+		return err
+	}
+	in.warn("job %d is held, but its owner can release it: %v", ref.Job, err)
+	return nil
 }
 
 // requeue looks at the job again if one of its tasks ends meanwhile.

@@ -27,7 +27,7 @@ has already run for longer ends now. 'holdfast get' shows the new deadline.`,
 		case err != nil:
 			return nil, err
 		case change == client.TaskUpdate{}:
-			return nil, cli.Usagef("give a positive --timeout, such as 72h, or --priority, --gpus, --cpus, --memory or --disk")
+			return nil, cli.Usagef("give a positive --timeout, such as 72h, or --priority, --lost-after, --gpus, --cpus, --memory or --disk")
 		case cli.IsJobID(args[0]):
 			return nil, cli.Usagef("%s is a job: use holdfast job update %[1]s with the same flags", cli.Clean(args[0]))
 		}

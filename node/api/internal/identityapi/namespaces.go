@@ -93,6 +93,7 @@ func (s *Routes) setQuota(ctx context.Context, c *core.Call, in *core.NameBodyIn
 		Borrow:                 new(old.Quota.Borrow),
 		Reclaim:                new(old.Quota.Reclaim),
 		DefaultAwaitBackground: new(old.Quota.DefaultAwaitBackground),
+		MaxTimeout:             new(client.Duration(old.Quota.MaxTimeout)),
 	}
 	if p := core.Decode(in.RawBody, &quota); p != nil {
 		return nil, p
@@ -130,11 +131,15 @@ func storedQuota(q client.Quota, prefix string) (fsm.Quota, *problem.Error) {
 	if devices.Models() != "" {
 		f.Add("devices", "cannot limit a model, which any task with a GPU may get: offer those GPUs as a kind of their own")
 	}
+	var maxTimeout time.Duration
+	if q.MaxTimeout != nil {
+		maxTimeout = f.Duration("max_timeout", *q.MaxTimeout, 0, fsm.MaxDuration)
+	}
 	return fsm.Quota{
 		QueuedTasks: q.QueuedTasks, CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Weight: q.Weight, MaxPriority: q.MaxPriority,
 		DefaultMaxCPUMillis: q.DefaultMaxCPUMillis, MaxCPUCeilingMillis: q.MaxCPUCeilingMillis, DefaultLostAfter: time.Duration(q.DefaultLostAfter),
 		MaxGrace: time.Duration(q.MaxGrace), Devices: devices, Borrow: q.Borrow != nil && *q.Borrow, Reclaim: q.Reclaim != nil && *q.Reclaim,
-		DefaultAwaitBackground: q.DefaultAwaitBackground != nil && *q.DefaultAwaitBackground,
+		DefaultAwaitBackground: q.DefaultAwaitBackground != nil && *q.DefaultAwaitBackground, MaxTimeout: maxTimeout,
 	}, f.Problem()
 }
 
@@ -146,8 +151,9 @@ func showUsage(q fsm.Quota, u fsm.NamespaceUsage) client.NamespaceUsage {
 }
 
 // omitIfOff lets a client send a quota to a server that does not know the option.
-func omitIfOff(option bool) *bool {
-	if !option {
+func omitIfOff[T comparable](option T) *T {
+	var off T
+	if option == off {
 		return nil
 	}
 	return &option
@@ -158,6 +164,6 @@ func showQuota(q fsm.Quota) client.Quota {
 		QueuedTasks: q.QueuedTasks, CPUMillis: q.CPUMillis, MemoryBytes: q.MemoryBytes, Weight: q.Weight, MaxPriority: q.MaxPriority,
 		DefaultMaxCPUMillis: q.DefaultMaxCPUMillis, MaxCPUCeilingMillis: q.MaxCPUCeilingMillis, DefaultLostAfter: client.Duration(q.DefaultLostAfter),
 		MaxGrace: client.Duration(q.MaxGrace), Devices: display.Devices(q.Devices).OrNil(), Borrow: omitIfOff(q.Borrow), Reclaim: omitIfOff(q.Reclaim),
-		DefaultAwaitBackground: omitIfOff(q.DefaultAwaitBackground),
+		DefaultAwaitBackground: omitIfOff(q.DefaultAwaitBackground), MaxTimeout: omitIfOff(client.Duration(q.MaxTimeout)),
 	}
 }

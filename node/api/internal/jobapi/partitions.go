@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/security/identity"
@@ -25,6 +26,8 @@ func (s *Routes) listPartitions(ctx context.Context, c *core.Call, in *core.Read
 		return nil, err
 	}
 	list := partitions.List(s.state)
+	namespace, _ := fsm.FindNamespace(s.state, c.Namespace)
+	list.Partitions = partitions.UnderQuota(list.Partitions, namespace.Quota)
 	list.HostAccount = identity.ShowHostAccount(s.manager.Host.AccountOf(c.Principal))
 	if list.HostAccount == nil {
 		list.Offered = nil

@@ -7,9 +7,14 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
+	"holdfast/node/internal/work/jobs"
 )
 
 func (s *Routes) registerUpdate(server *core.Server) {
+	server.DefineAction(core.Operation{
+		ID: jobs.Override, Access: core.ForOperator, Namespaced: true,
+		Summary: "Lock a job's fields, change locked ones, and raise a timeout beyond the quota",
+	})
 	core.Register(server, core.Operation{
 		ID: "update-job", Access: forJobOwner, Namespaced: true, Method: http.MethodPatch, Path: "/v1/jobs/{id}", Tag: "jobs",
 		Summary: "Change, hold or release an unfinished job", Mutation: true, Body: client.JobUpdate{}, Problems: jobStartProblems,

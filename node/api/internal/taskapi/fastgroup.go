@@ -193,6 +193,9 @@ func (f *fastSession) appendSubmission(b []byte, raw string) ([]byte, *problem.E
 	if p := f.s.specs.Admit(f.caller, spec, ""); p != nil {
 		return b, p
 	}
+	if p := f.s.specs.LimitTimeout(spec, ""); p != nil {
+		return b, p
+	}
 	f.s.specs.CompleteDefaults(t.Resources, spec)
 	return appendTask(b, spec)
 }

@@ -12,6 +12,7 @@ import (
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/display"
+	"holdfast/node/internal/work/jobs"
 	"holdfast/node/internal/work/taskspec"
 	"holdfast/node/policy"
 )
@@ -75,10 +76,11 @@ func (s *Routes) updateTask(ctx context.Context, c *core.Call, in *updateInput) 
 
 func updateCommand(id fsm.TaskID, req client.TaskUpdate) (*fsm.UpdateTask, *problem.Error) {
 	if req == (client.TaskUpdate{}) {
-		return nil, problem.InvalidAt("body", "give a positive timeout, a priority or a limit")
+		return nil, problem.InvalidAt("body", "give a positive timeout, a priority, lost_after or a limit")
 	}
 	f := &problem.Faults{Prefix: "body."}
 	cmd := &fsm.UpdateTask{ID: id, RunTimeout: f.Duration("timeout", req.Timeout, 0, fsm.MaxDuration), Limits: taskspec.ConvertLimits(req.TaskLimits, f)}
+	cmd.LostAfter = f.Duration("lost_after", req.LostAfter, 0, fsm.MaxLostAfter)
 	if req.Priority != nil {
 		cmd.Priority = new(uint8(f.Within("priority", int64(*req.Priority), 0, 100)))
 	}
@@ -103,8 +105,12 @@ func (s *Routes) admitUpdate(c *core.Call, view *fsm.TaskView, cmd *fsm.UpdateTa
 	if spec.Workspace != "" {
 		return problem.New(client.CodeConflict, "task %s runs a workspace: use 'holdfast workspace update %s --ttl DURATION'", view.ID, spec.Workspace)
 	}
+	namespace, _ := fsm.FindNamespace(s.state, caller.Namespace)
+	cmd.Operator = jobs.MayOverride(s.specs.Host, &caller)
+	if p := taskspec.CheckNewTimeout(namespace, cmd.RunTimeout, spec.Shape.RunTimeout, "body."); p != nil && !cmd.Operator {
+		return p
+	}
 	if cmd.Priority != nil {
-		namespace, _ := fsm.FindNamespace(s.state, caller.Namespace)
 		if p := taskspec.CheckPriority(namespace, *cmd.Priority, "body."); p != nil {
 			return p
 		}

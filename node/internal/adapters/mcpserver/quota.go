@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -28,6 +29,12 @@ func (c *call) whyQueued(ctx context.Context, workspace string) string {
 		return why.Text + ". See cluster_status, and try again"
 	}
 	return fmt.Sprintf("%s, which is held by %s. Try again later, or free some of yours with workspace_stop or cancel_task", why.Text, quotaHolders(c.host.State, caller.Namespace))
+}
+
+// defaultTaskTimeout stays within what the caller's namespace allows.
+func (c *call) defaultTaskTimeout(ctx context.Context) time.Duration {
+	n, _ := fsm.FindNamespace(c.host.State, requestOf(ctx).Caller.Namespace)
+	return min(cmp.Or(n.Quota.MaxTimeout, defaultTimeout), defaultTimeout)
 }
 
 // quotaHolders names the running workspaces, sweeps and tasks of a namespace, the largest first.

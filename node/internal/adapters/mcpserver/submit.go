@@ -43,7 +43,7 @@ func (c *call) taskSpec(ctx context.Context, a submitArgs, p plan) (client.TaskS
 	}
 	spec.NoEntrypoint = spec.Image != ""
 	spec.Name, spec.Command = a.Name, a.Command
-	spec.Timeouts.Run = client.Duration(cmp.Or(seconds(a.TimeoutSeconds), defaultTimeout))
+	spec.Timeouts.Run = client.Duration(cmp.Or(seconds(a.TimeoutSeconds), c.defaultTaskTimeout(ctx)))
 	for _, name := range a.Outputs {
 		spec.Outputs = append(spec.Outputs, relative(name))
 	}

@@ -29,18 +29,38 @@ type Admitter struct {
 // Submission checks a spec that a principal submits, and encodes it for the
 // state. Prefix says where the spec stands in the request, as in "body.".
 func (s *Admitter) Submission(c *pipeline.Caller, t *client.TaskSpec, prefix string) (fsm.Submission, *problem.Error) {
+	spec, p := s.newSpec(c, t, prefix)
+	if p != nil {
+		return fsm.Submission{}, p
+	}
+	if p := s.LimitTimeout(&spec, prefix); p != nil {
+		return fsm.Submission{}, p
+	}
+	return Encode(&spec)
+}
+
+// WorkspaceSubmission is Submission for a workspace, to which the namespace's longest timeout does not apply.
+func (s *Admitter) WorkspaceSubmission(c *pipeline.Caller, t *client.TaskSpec, prefix string) (fsm.Submission, *problem.Error) {
+	spec, p := s.newSpec(c, t, prefix)
+	if p != nil {
+		return fsm.Submission{}, p
+	}
+	return Encode(&spec)
+}
+
+func (s *Admitter) newSpec(c *pipeline.Caller, t *client.TaskSpec, prefix string) (fsm.Spec, *problem.Error) {
 	f := &problem.Faults{Prefix: prefix}
 	spec := Convert(t, f)
 	spec.Shape.Namespace = fsm.ShapeNamespace(c.Namespace)
 	CheckSandbox(&spec, f)
 	if p := f.Problem(); p != nil {
-		return fsm.Submission{}, p
+		return spec, p
 	}
 	if p := s.Admit(c, &spec, prefix); p != nil {
-		return fsm.Submission{}, p
+		return spec, p
 	}
 	s.CompleteDefaults(t.Resources, &spec)
-	return Encode(&spec)
+	return spec, nil
 }
 
 // Admit asks the policy for everything that a spec wants beyond the empty

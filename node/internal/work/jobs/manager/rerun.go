@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -36,6 +37,7 @@ func (m *Manager) PlanRerun(ctx context.Context, c *pipeline.Caller, j *fsm.Job,
 	if p != nil {
 		return nil, p
 	}
+	cmd.Operator = jobs.MayOverride(m.Host, c)
 	rerun := fsm.PlanRerun(m.Host.State.View(), j, cmd)
 	for i := range req.Inputs {
 		if req.Inputs[i].URL != "" {
@@ -139,6 +141,10 @@ func (m *Manager) revisedSpecs(c *pipeline.Caller, j *fsm.Job, cmd *fsm.RerunJob
 		}
 		spec := step.Template()
 		if req.Step != "" || slices.Contains(cmd.Steps, i) || cmd.Unsuccessful && j.Steps[i].State != fsm.Succeeded {
+			namespace, _ := fsm.FindNamespace(m.Host.State, j.Plan.Namespace)
+			if p := taskspec.CheckNewTimeout(namespace, time.Duration(req.Timeout), spec.Shape.RunTimeout, prefix); p != nil {
+				return nil, p
+			}
 			setLimits(spec, req, f)
 		}
 		if req.Overwrite && spec.OutputTo != nil {

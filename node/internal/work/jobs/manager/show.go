@@ -149,6 +149,7 @@ func (m *Manager) Summary(j fsm.Job, running map[fsm.StepRef]int) client.Job {
 		ID: j.ID.String(), Name: j.Plan.Name, Namespace: j.Plan.Namespace, Owner: j.Owner, State: StateName(j.State),
 		Schedule: j.Schedule, ScheduledAt: display.OptionalTime(j.ScheduledAt), SubmittedAt: display.Time(j.SubmittedAt), FinishedAt: display.OptionalTime(j.FinishedAt),
 	}
+	out.Locks = showLocks(&j)
 	if j.ReusedFrom != 0 {
 		out.ReusedFrom = j.ReusedFrom.String()
 	}

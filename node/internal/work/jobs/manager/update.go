@@ -22,13 +22,22 @@ func (m *Manager) PlanUpdate(c *pipeline.Caller, j *fsm.Job, req *client.JobUpda
 			return nil, p
 		}
 	}
-	cmd.Steps = slices.DeleteFunc(cmd.Steps, func(i int) bool { return j.Steps[i].State.Terminal() })
-	onlyHolds := *req == client.JobUpdate{Step: req.Step, Held: req.Held} && *req.Held
+	if err := m.admitOverride(inNamespaceOf(j, c), j, cmd); err != nil {
+		return nil, err
+	}
+	mayUnlockEnded := cmd.Operator && cmd.Held != nil && !*cmd.Held
+	if !mayUnlockEnded {
+		cmd.Steps = slices.DeleteFunc(cmd.Steps, func(i int) bool { return j.Steps[i].State.Terminal() })
+	}
+	onlyHolds := *req == client.JobUpdate{Step: req.Step, Held: req.Held, Lock: req.Lock} && *req.Held
 	if onlyHolds {
 		return cmd, nil // even a job that the policy has come to refuse
 	}
 	var updated []fsm.StepPlan
 	for _, i := range cmd.Steps {
+		if j.Steps[i].State.Terminal() {
+			continue
+		}
 		step := j.Plan.Steps[i]
 		spec := step.Template()
 		cmd.Change(spec)
@@ -50,6 +59,8 @@ func updateCommand(j *fsm.Job, req *client.JobUpdate) (*fsm.UpdateJob, *problem.
 	cmd := &fsm.UpdateJob{ID: j.ID, RunTimeout: f.Duration("timeout", req.Timeout, 0, fsm.MaxDuration), MaxParallel: req.MaxParallel}
 	cmd.Limits = taskspec.ConvertLimits(req.TaskLimits, f)
 	cmd.Held = req.Held
+	cmd.LostAfter = f.Duration("lost_after", req.LostAfter, 0, fsm.MaxLostAfter)
+	cmd.Lock = req.Lock
 	if req.Priority != nil {
 		cmd.Priority = new(uint8(f.Within("priority", int64(*req.Priority), 0, 100)))
 	}
@@ -67,8 +78,8 @@ func updateCommand(j *fsm.Job, req *client.JobUpdate) (*fsm.UpdateJob, *problem.
 	switch {
 	case len(cmd.Steps) == 0:
 		return nil, unknownStep(j, req.Step)
-	case *req == client.JobUpdate{Step: req.Step}:
-		return nil, problem.InvalidAt("body", "give timeout, priority, max_parallel, held or a limit")
+	case *req == client.JobUpdate{Step: req.Step, Lock: req.Lock}:
+		return nil, problem.InvalidAt("body", "give timeout, priority, max_parallel, lost_after, held or a limit")
 	case req.MaxParallel != nil && !hasArray:
 		f.Add("max_parallel", "applies only to an array")
 	case req.MaxParallel != nil && *req.MaxParallel != 1 && hasWriters:

@@ -131,7 +131,7 @@ func (m *Manager) describeLaunch(c *Request, l *workspace.Launch, t *client.Task
 	t.Command = []string{taskspec.WorkspaceCommand} // shown in lists, never run
 	t.Name = cmp.Or(t.Name, l.Create.Name)
 	t.Resources.PIDs = cmp.Or(t.Resources.PIDs, max(workspacePIDs, int(taskspec.DefaultPIDs(t.Resources))))
-	sub, p := m.Specs.Submission(c.Caller, t, "body.spec.")
+	sub, p := m.Specs.WorkspaceSubmission(c.Caller, t, "body.spec.")
 	if p != nil {
 		return p
 	}

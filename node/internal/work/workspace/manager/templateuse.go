@@ -217,6 +217,6 @@ func (m *Manager) authorMaySubmit(namespace string, t *resolvedTemplate) bool {
 	}
 	trial := *t.Spec
 	trial.Command = []string{"(template)"}
-	_, p := m.Specs.Submission(author, &trial, "")
+	_, p := m.Specs.WorkspaceSubmission(author, &trial, "")
 	return p == nil
 }
