@@ -30,6 +30,8 @@ type Node struct {
 	Drain      *NodeNote `json:"drain,omitempty" doc:"Present while it is drained, unless that began below feature level 5"`
 	LostGVisor bool      `json:"lost_gvisor,omitempty" doc:"It offered gVisor before, and no longer does"`
 
+	Window *DrainWindow `json:"window,omitempty" doc:"Present from when a drain is scheduled until the node is undrained"`
+
 	Ephemeral bool `json:"ephemeral,omitempty" doc:"A worker that leaves the cluster when it stops, and is removed when it stays lost"`
 
 	ExitWaitsFor *WaitReason `json:"exit_waits_for,omitempty" doc:"What keeps an ephemeral worker from its idle exit; only when one node is read"`

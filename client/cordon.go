@@ -29,6 +29,9 @@ type ReasonedDrainRequest struct {
 	Checkpoint bool `json:"checkpoint,omitempty" doc:"Stop the tasks with resume, each with its grace, so that they move; from feature level 7"`
 
 	MoveAfter *Duration `json:"move_after,omitempty" doc:"Give running workspaces this long to end before they move. If absent, an earlier request's time stays; from feature level 11"`
+
+	At         *time.Time `json:"at,omitempty" doc:"Start the drain then. Until then the node takes only tasks that end in time or are preemptible; from feature level 13"`
+	KeepWindow bool       `json:"keep_window,omitempty" doc:"With drain false: keep a scheduled drain, also if it has started"`
 }
 
 // Cordon keeps new work off a node. What runs there stays. The reason may be empty.

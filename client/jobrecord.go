@@ -17,7 +17,7 @@ type JobRecord struct {
 	Cancelled string       `json:"cancelled,omitempty" doc:"The indexes that were cancelled before they started"`
 	Started   []TaskRecord `json:"started,omitempty" doc:"The tasks of the other indexes"`
 
-	QueuedFor *WaitReason `json:"queued_for,omitempty" doc:"Set if its queued tasks wait for a quota"`
+	QueuedFor *WaitReason `json:"queued_for,omitempty" doc:"Set if its queued tasks wait for a quota, or because of a scheduled drain"`
 }
 
 // TaskRecord is the latest attempt of an element.

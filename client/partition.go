@@ -38,6 +38,8 @@ type PartitionNode struct {
 	MemoryBytes   int64    `json:"memory_bytes"`
 	Devices       Devices  `json:"devices,omitempty"`
 	Features      []string `json:"features,omitempty" doc:"The keys of its labels"`
+
+	DrainAt *time.Time `json:"drain_at,omitempty" doc:"When its scheduled drain starts"`
 }
 
 // PartitionList has all that a submitter needs to build a job.

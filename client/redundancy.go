@@ -243,7 +243,7 @@ func (d *removalDrain) undo(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
-	if _, err := d.client.Drain(ctx, d.node, false); err != nil {
+	if _, err := d.client.UndrainKeepingWindow(ctx, d.node); err != nil {
 		return fmt.Errorf("the node may stay drained: run holdfast nodes undrain %s", d.node)
 	}
 	return nil

@@ -23,6 +23,7 @@ const (
 	WaitTurn         = "turn"          // a node could take it, but other tasks go first
 	WaitCapacity     = "capacity"      // the nodes that could run it are busy
 	WaitNoNode       = "no_node"       // no node could run it, even if idle: the pool that cannot either
+	WaitWindow       = "window"        // it would run on a node, but may not end before that is drained: the node
 	WaitPool         = "pool"          // a worker has yet to be started: the pool
 	WaitRetry        = "retry"         // an attempt has failed, and the next is not due
 	WaitStopping     = "stopping"      // an earlier attempt may still run: its node
@@ -48,7 +49,7 @@ const (
 var WaitCodes = []string{
 	WaitNeeds, WaitNever, WaitBegin, WaitQueue, WaitStorageQuota, WaitHeld, WaitQuota, WaitTurn, WaitCapacity, WaitNoNode, WaitPool, WaitRetry,
 	WaitStopping, WaitVolume, WaitUnsaved, WaitRestore, WaitMount, WaitRegistry, WaitURL, WaitStorage, WaitDisk,
-	WaitDevice, WaitOwner, WaitFetching, WaitStoring, WaitNodeLost, WaitOther,
+	WaitDevice, WaitOwner, WaitFetching, WaitStoring, WaitNodeLost, WaitWindow, WaitOther,
 }
 
 // String returns the text, which is "" for a nil reason.

@@ -118,6 +118,7 @@ func (m *machine) onHeldReturned(step StepRef) {
 func (m *machine) afterBatch(before View) {
 	m.settleClaims()
 	m.wakeVolumeWaiters(before)
+	m.regroupClasses()
 }
 
 // onDevicesChanged follows a node's registration with other devices than before.
@@ -130,6 +131,7 @@ func (m *machine) onNodeRemoved(n *node) {
 	m.loseWorkspaceCopies(n.id)
 	m.loseVolumeCopies(n.id)
 	NodeNotes.Delete(m, string(n.id))
+	DrainWindows.Delete(m, string(n.id))
 }
 
 // onLevelRaised runs when the cluster has a new feature level. It may have skipped some.

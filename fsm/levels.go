@@ -312,6 +312,9 @@ const maxTimeoutLevel = 13
 // NewToleranceLevel is the feature level from which an update can change a tolerance.
 const NewToleranceLevel = 13
 
+// WindowLevel is the feature level of DrainWindows.
+const WindowLevel = 13
+
 // KeepEndedLevel is the feature level from which every leader honours RestoreOptions.KeepEnded.
 const KeepEndedLevel = 13
 

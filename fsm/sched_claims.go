@@ -180,10 +180,7 @@ func (m *machine) preempt(victim *task) {
 		ids = victim.node.batches[at].Tasks
 	}
 	for _, id := range ids {
-		r, _ := recalls.Get(m, recallKey(victim.node.id, id))
-		if r.PreemptedAt == 0 {
-			recalls.Put(m, storedRecall{Node: victim.node.id, Task: id, Why: "other work needed its capacity", Limits: r.Limits, PreemptedAt: m.now})
-		}
+		m.recallPreempted(m.tasks.get(id), "other work needed its capacity")
 	}
 	m.change(ChangeRecalled, victim, victim.node.id)
 }

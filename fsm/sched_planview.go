@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"time"
 )
 
 // PlanView is what a scheduler sees: workers that may take work, and the heads
@@ -40,6 +41,10 @@ type WorkerView struct {
 	CPULimitMillis   int64 // what its attempts may use together: see State.CPULimit
 	Ephemeral        bool
 	Sharers          Sharers
+
+	// DrainAt is the start of its DrainWindow in Unix ns, or 0. State.Worker leaves both out.
+	DrainAt    int64
+	UntilDrain time.Duration // by the state's time
 }
 
 // ClassView is the head of one line: tasks of equal priority and equal demands
@@ -75,6 +80,7 @@ func (s *State) PlanView(perClass, classes int) PlanView {
 		if m.takesTasks(n) {
 			w := m.viewWorker(n)
 			w.Devices.Waiver = waiver
+			m.addWindow(&w)
 			v.Workers = append(v.Workers, w)
 		}
 	}

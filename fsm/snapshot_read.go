@@ -63,6 +63,7 @@ func readSnapshot(r io.Reader, limits Limits, kind byte) (*machine, error) {
 	if err := m.link(); err != nil {
 		return nil, fmt.Errorf("snapshot contradicts itself: %w", err)
 	}
+	m.regroupClasses()
 	return m, nil
 }
 

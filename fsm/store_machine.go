@@ -16,6 +16,8 @@ const priorities = maxPriority + 1
 type machine struct {
 	limits Limits // in force: Limits, lowered by the settings
 
+	classesByTimeout bool // follows from the tables at the end of each batch: see regroupClasses
+
 	// Recorded.
 	index     uint64 // of the last entry
 	now       int64  // Unix ns of the last batch; falls only by CmdSetTime

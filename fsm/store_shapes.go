@@ -113,7 +113,22 @@ func (m *machine) acquireShape(encoded []byte) (*shape, error) {
 	if err != nil {
 		return nil, err
 	}
-	placement := placementShape(decoded)
+	c, err := m.acquireClass(decoded)
+	if err != nil {
+		return nil, err
+	}
+	s := &shape{Shape: *decoded, key: string(encoded), class: c, refs: 1}
+	m.shapes[s.key] = s
+	m.shapeBytes += shapeCost * uint64(len(encoded))
+	return s, nil
+}
+
+// acquireClass returns the class of a shape and counts one reference.
+func (m *machine) acquireClass(s *Shape) (*class, error) {
+	placement := placementShape(s)
+	if m.classesByTimeout && !s.Preemptible && !s.IsWorkspace() {
+		placement.RunTimeout = s.RunTimeout
+	}
 	classKey, err := encMode.Marshal(placement)
 	if err != nil {
 		return nil, fmt.Errorf("encode placement: %w", err)
@@ -124,10 +139,7 @@ func (m *machine) acquireShape(encoded []byte) (*shape, error) {
 		m.classes[c.key] = c
 	}
 	c.refs++
-	s := &shape{Shape: *decoded, key: string(encoded), class: c, refs: 1}
-	m.shapes[s.key] = s
-	m.shapeBytes += shapeCost * uint64(len(encoded))
-	return s, nil
+	return c, nil
 }
 
 func (m *machine) releaseShape(s *shape) {
@@ -136,8 +148,12 @@ func (m *machine) releaseShape(s *shape) {
 	}
 	delete(m.shapes, s.key)
 	m.shapeBytes -= shapeCost * uint64(len(s.key))
-	if s.class.refs--; s.class.refs == 0 {
-		delete(m.classes, s.class.key)
+	m.releaseClass(s.class)
+}
+
+func (m *machine) releaseClass(c *class) {
+	if c.refs--; c.refs == 0 {
+		delete(m.classes, c.key)
 	}
 }
 

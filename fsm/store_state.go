@@ -77,10 +77,15 @@ func (s *State) Now() int64 {
 func (s *State) NextDeadline() (unixNano int64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if s.m.timers.Len() == 0 {
-		return 0, false
+	if s.m.timers.Len() > 0 {
+		unixNano, ok = s.m.timers.Items[0].at, true
 	}
-	return s.m.timers.Items[0].at, true
+	for window := range DrainWindows.Scan(s.m, "", "") {
+		if !window.Started && (!ok || window.At < unixNano) {
+			unixNano, ok = window.At, true
+		}
+	}
+	return unixNano, ok
 }
 
 // Counts says how many tasks there are.

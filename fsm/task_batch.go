@@ -62,7 +62,8 @@ func (m *machine) extendBatch(first *task) bool {
 	b := &n.batches[at] // new, so no snapshot has it
 	full := len(b.Tasks) >= int(first.shape.BatchSize)
 	crowded := n.attempts() >= m.limits.RunningPerNode/2 // the rest is for tasks that can start at once
-	if full || crowded || next.id < b.Tasks[len(b.Tasks)-1] {
+	late := m.outlastsWindow(n, &next.shape.Shape, len(b.Tasks)+1)
+	if full || crowded || late || next.id < b.Tasks[len(b.Tasks)-1] {
 		return false
 	}
 	b.Tasks = append(b.Tasks, next.id)

@@ -20,6 +20,7 @@ const (
 	LackFullDisk // the node takes no task at all
 	LackSlot     // it has the most attempts that a node may have
 	LackSharing  // the task or one on the node is Exclusive
+	LackTime     // the task may outlast the time until the node's scheduled drain
 
 	// advisoryLacks do not make a command refuse an assignment. The worker checks its disk again.
 	advisoryLacks = LackKeptCPU | LackKeptMemory | LackDisk | LackFullDisk
@@ -65,6 +66,9 @@ func (w *WorkerView) lacksTraits(s *Shape) (lack Lack) {
 	if w.Devices.ForOneTask.Lacks(s.Devices) != "" {
 		lack |= LackOffer
 	}
+	if w.lacksTime(s, 1) {
+		lack |= LackTime
+	}
 	return lack
 }
 
@@ -106,6 +110,7 @@ func (w *WorkerView) lacksCapacity(s *Shape) (lack Lack) {
 func (m *machine) workerFor(n *node, s *Shape) WorkerView {
 	w := n.workerView(m.limits.RunningPerNode)
 	w.Disk = m.workerDisk(n)
+	m.addWindow(&w)
 	if w.needsWaiver(s) {
 		w.Devices.Waiver = m.reserveWaiver()
 	}
@@ -115,6 +120,7 @@ func (m *machine) workerFor(n *node, s *Shape) WorkerView {
 // admits reports whether commands let a task onto a node, apart from its quota and from whether the node takes tasks.
 func (m *machine) admits(n *node, s *Shape) bool {
 	w := n.workerView(m.limits.RunningPerNode)
+	m.addWindow(&w)
 	return !n.overdrawn() && w.Lacks(s)&^advisoryLacks == 0
 }
 

@@ -150,7 +150,7 @@ func (t *task) runTimerStart(level uint32) int64 {
 }
 
 // applyTick moves timers that are due at the batch's time, at most TickBatch.
-// Result: Count of timers moved.
+// It also starts the drains that are due. Result: Count of both.
 func (m *machine) applyTick(e *envelope) (Result, error) {
 	if err := checkTick(e.body); err != nil {
 		return Result{}, err
@@ -160,6 +160,7 @@ func (m *machine) applyTick(e *envelope) (Result, error) {
 		m.expire(m.timers.Items[0].t)
 		count++
 	}
+	count += m.startDueDrains()
 	return Result{Count: count}, nil
 }
 

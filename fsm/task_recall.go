@@ -67,6 +67,14 @@ func (m *machine) recall(t *task, why string, limits TaskLimits) {
 	m.change(ChangeRecalled, t, t.node.id)
 }
 
+// recallPreempted has a running task stopped as a victim, unless it is one already. The caller announces it.
+func (m *machine) recallPreempted(t *task, why string) {
+	r, _ := recalls.Get(m, recallKey(t.node.id, t.id))
+	if r.PreemptedAt == 0 {
+		recalls.Put(m, storedRecall{Node: t.node.id, Task: t.id, Why: why, Limits: r.Limits, PreemptedAt: m.now})
+	}
+}
+
 // askRequeue has a running task stopped and queued again.
 func (m *machine) askRequeue(t *task, why string) {
 	m.recall(t, why, TaskLimits{})

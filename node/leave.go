@@ -79,7 +79,7 @@ func drainAndRemove(ctx context.Context, c *client.Client, id string, awaitTasks
 	// Also after Ctrl-C.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undrainPatience)
 	defer cancel()
-	if _, undrain := c.Drain(ctx, id, false); undrain != nil {
+	if _, undrain := c.UndrainKeepingWindow(ctx, id); undrain != nil {
 		return fmt.Errorf("%w\nIt may stay drained, and take no tasks: holdfast nodes undrain %s", err, id)
 	}
 	return fmt.Errorf("%w\nIt stays in the cluster and takes tasks again", err)

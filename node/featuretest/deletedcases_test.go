@@ -76,7 +76,7 @@ var tableCases = map[string]storeCase{
 	"agent_programs": ofTheCluster, "archiver": ofTheCluster, "backup_faults": ofTheCluster, "blob_keys": ofTheCluster,
 	"ca_rotation": ofTheCluster, "checkpoints": ofTheCluster, "clock": ofTheCluster, "grades": ofTheCluster,
 	"host_keys": ofTheCluster, "inherited_settings": ofTheCluster, "job_ledger": ofTheCluster, "key_status": ofTheCluster,
-	"keyring": ofTheCluster, "lockouts": ofTheCluster, "node_disks": ofTheCluster, "node_notes": ofTheCluster,
+	"keyring": ofTheCluster, "lockouts": ofTheCluster, "node_disks": ofTheCluster, "node_notes": ofTheCluster, "drain_windows": ofTheCluster,
 	"redeemed_codes": ofTheCluster, "repeated_losses": ofTheCluster, "roles": ofTheCluster, "sessions": ofTheCluster,
 	"pools": ofTheCluster, "settings": ofTheCluster, "users": ofTheCluster, "worker_nodes": ofTheCluster,
 	"meta": ofTheCluster, "nodes": ofTheCluster, "removed nodes": ofTheCluster,

@@ -32,7 +32,7 @@ func Explain(view fsm.PlanView, shape *fsm.Shape) string {
 		switch lack := w.Lacks(shape); {
 		case lack == 0:
 			fit++
-		case lack.Has(fsm.LackLabel | fsm.LackAbility | fsm.LackOffer):
+		case lack.Has(fsm.LackLabel | fsm.LackAbility | fsm.LackOffer | fsm.LackTime):
 			counts[misfit(w, shape, lack)]++
 		default:
 			short = append(short, lacking(w, shape, lack))
@@ -79,6 +79,8 @@ func misfit(w *fsm.WorkerView, shape *fsm.Shape, lack fsm.Lack) string {
 		return "lack label " + describe(&shape.Constraints[unmet])
 	case lack.Has(fsm.LackAbility):
 		return lackOfAbility(w.MissingAbility(shape))
+	case !lack.Has(fsm.LackOffer):
+		return "lack the time before a scheduled drain"
 	}
 	return "lack " + tooFew(w.Devices.ForOneTask.Lacks(shape.Devices), w.Devices.ForOneTask, shape)
 }

@@ -36,7 +36,8 @@ func (p *planner) pickWarm(class *pending, among []int) choice {
 	for _, i := range among {
 		w := &p.workers[i]
 		hasSpace := w.memoryShare(d.memoryBytes()) <= 1 && d.diskBytes() <= w.Disk.Free()
-		if hasSpace && warm(w.ID) {
+		wouldMove := w.DrainAt != 0 && p.workers[best.at].DrainAt == 0
+		if hasSpace && !wouldMove && warm(w.ID) {
 			onWarm = append(onWarm, i)
 		}
 	}

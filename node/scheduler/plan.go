@@ -27,6 +27,8 @@ func Plan(view fsm.PlanView, bounds Bounds) []fsm.Assignment {
 
 // planner builds one plan.
 type planner struct {
+	hasWindows bool // some worker has a scheduled drain
+
 	past     *history
 	now      int64
 	bounds   Bounds
@@ -85,6 +87,7 @@ func newPlanner(view fsm.PlanView, bounds Bounds, past *history) *planner {
 	if len(p.users)+len(view.Claims) == 0 {
 		return p
 	}
+	p.hasWindows = slices.ContainsFunc(view.Workers, func(w fsm.WorkerView) bool { return w.DrainAt != 0 })
 	p.victimsOf, p.preempted = map[fsm.TaskID][]fsm.TaskID{}, map[fsm.TaskID]bool{}
 	p.returned = map[string]fsm.Resources{}
 	p.retaken, p.withheldAt = map[site][]retaken{}, map[site]bool{}
@@ -100,6 +103,9 @@ func newPlanner(view fsm.PlanView, bounds Bounds, past *history) *planner {
 	for i := range p.workers {
 		w := &p.workers[i]
 		w.WorkerView = view.Workers[i]
+		if w.DrainAt != 0 { // the state's time stands still between two commands
+			w.UntilDrain = max(0, time.Duration(w.DrainAt-view.Now))
+		}
 		w.occupants = usage[w.ID]
 		w.workspaces = w.occupants.Use
 	}

@@ -92,7 +92,7 @@ func (s *Shedder) shedOne(source *worker, residents []Resident, workers []worker
 		var target *worker
 		for i := range workers {
 			w := &workers[i]
-			spare := w.memoryShare(d.memoryBytes()) <= spareShare && w.hasCapacity(&d)
+			spare := w.memoryShare(d.memoryBytes()) <= spareShare && w.hasCapacity(&d) && w.DrainAt == 0
 			if spare && w.loadWith(&d) < least && w.fits(d.shape) && w.Suits(d.shape) && s.warm(r, w) {
 				target, least = w, w.loadWith(&d)
 			}

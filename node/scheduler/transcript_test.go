@@ -137,6 +137,7 @@ type options struct {
 	priority                                  uint8
 	retries, batch                            uint32
 	duration, backoff, queueTimeout, unused   time.Duration
+	timeout                                   time.Duration
 	preemptible, workspace, spread, ephemeral bool
 	borrow, reclaim, defaultReserve, pack     bool
 	fragile, idle, sleeps, once, silent       bool // see measure
@@ -163,6 +164,7 @@ func (s *transcript) parse(args []string) (o options, rest []string) {
 	f.Uint32Var(&o.retries, "retry", 0, "")
 	f.DurationVar(&o.duration, "for", 0, "")
 	f.DurationVar(&o.queueTimeout, "queue-timeout", 0, "")
+	f.DurationVar(&o.timeout, "timeout", 0, "")
 	f.DurationVar(&o.unused, "unused", time.Hour, "")
 	f.DurationVar(&o.backoff, "backoff", time.Second, "")
 	for name, value := range map[string]*bool{
@@ -194,6 +196,10 @@ func (s *transcript) do(words []string) {
 		s.pass(d)
 	case "cordon", "uncordon":
 		s.rig.do(fsm.CmdCloseNode, fsm.CloseNode{Node: s.nodeNamed(args[0]), Closed: words[0] == "cordon"})
+	case "schedule-drain":
+		s.rig.do(fsm.CmdScheduleDrain, fsm.DrainWindow{Node: s.nodeNamed(args[0]), At: time.Now().Add(o.duration).UnixNano()})
+	case "undrain":
+		s.rig.do(fsm.CmdUndrain, fsm.Undrain{Node: s.nodeNamed(args[0])})
 	case "crowd": // other programs on the node's host take memory
 		s.rig.do(fsm.CmdSetNodeDisk, fsm.NodeDisk{Node: s.nodeNamed(args[0]), TaskBytes: 1024 * gib, TakenMemoryBytes: o.memoryMiB << 20})
 	case "elect":
@@ -311,6 +317,7 @@ func (s *transcript) submitNamed(name string, o options) {
 		shape.Priority, shape.Preemptible, shape.RetryLimit, shape.RetryBackoff = o.priority, o.preemptible, o.retries, o.backoff
 		shape.BatchSize, spec.MaxCPUMillis = o.batch, uint32(1000*o.maxCPUs)
 		spec.Inputs, shape.QueueTimeout = inputs, o.queueTimeout
+		shape.RunTimeout = o.timeout
 		if o.pack {
 			shape.Placement = fsm.Pack
 		}

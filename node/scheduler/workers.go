@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"time"
 
 	"holdfast/fsm"
 )
@@ -95,6 +96,8 @@ type groupKey struct {
 	devices                       fsm.Devices
 	constraints, abilities, needs string
 	borrows                       bool
+	timeout                       time.Duration // set only while a worker has a drain window
+	yields                        bool          // to such a window
 }
 
 func (p *planner) groupOf(class *pending) *group {
@@ -104,6 +107,9 @@ func (p *planner) groupOf(class *pending) *group {
 	class.ranking = nil
 	s := class.shape
 	key := groupKey{devices: s.Devices, abilities: keyOf(s.Abilities), needs: keyOf(s.Needs), borrows: class.borrows}
+	if p.hasWindows {
+		key.timeout, key.yields = s.RunTimeout, s.Preemptible || s.IsWorkspace()
+	}
 	if len(s.Constraints) > 0 {
 		key.constraints = fmt.Sprintf("%q", s.Constraints)
 	}

@@ -91,7 +91,7 @@ func (p *planner) pickForWorkspace(class *pending, among []int) choice {
 	if best >= 0 && d.wouldKeepAlive(&p.workers[best]) {
 		delay := p.workspaceDelay(&d, &p.workers[best])
 		calm := slices.DeleteFunc(slices.Clone(among), func(i int) bool {
-			return !p.workers[i].staysCalm(&d) || p.workspaceDelay(&d, &p.workers[i]) > delay
+			return p.workers[i].DrainAt != 0 || !p.workers[i].staysCalm(&d) || p.workspaceDelay(&d, &p.workers[i]) > delay
 		})
 		instead := p.cheapest(calm, d.shape, func(w *worker) cost {
 			if w.Ephemeral {
@@ -118,7 +118,7 @@ func (p *planner) workspaceCost(d *demand, w *worker) cost {
 	if d.shape.Placement == fsm.Auto && d.shape.Devices != "" {
 		units, _ = w.freeUnits(d.shape)
 	}
-	return cost{oneIf(!pinnedHere), oneIf(!capacity), p.workspaceDelay(d, w), units, load - p.bonusFor(d, w), float64(w.Running)}
+	return cost{oneIf(!pinnedHere), oneIf(!capacity), oneIf(w.DrainAt != 0), p.workspaceDelay(d, w), units, load - p.bonusFor(d, w), float64(w.Running)}
 }
 
 // workspaceDelay is delayFor by what workspaces really use. One victim frees the reservations of

@@ -15,7 +15,7 @@ const blockedWait = 15 * time.Second
 
 // awaitDrained waits until a drained node runs nothing and has no unsaved workspace,
 // and reports progress.
-func awaitDrained(ctx context.Context, a *cli.App, cl *client.Client, id string) (*client.Node, error) {
+func awaitDrained(ctx context.Context, a *cli.App, cl *client.Client, id string, scheduled bool) (*client.Node, error) {
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
 	progress := drainProgress{App: a, noted: map[client.UnsavedWorkspace]bool{}}
@@ -32,6 +32,10 @@ func awaitDrained(ctx context.Context, a *cli.App, cl *client.Client, id string)
 			unblockedAt = time.Now()
 		}
 		switch {
+		case scheduled && n.Window == nil:
+			return nil, cli.Exit(cli.ExitConflict, fmt.Errorf("node %s was undrained before its scheduled drain was over", id))
+		case scheduled && awaitsWindow(n):
+			unblockedAt = time.Now()
 		case n.Running == 0 && n.UsedCPUMillis == 0 && n.UsedMemoryBytes == 0 && len(n.UnsavedWorkspaces) == 0: // cancelled attempts count until they have exited
 			return n, nil
 		case n.State == "ready" || n.State == "cordoned":

@@ -49,26 +49,37 @@ func NodesCmd(a *cli.App) *cobra.Command {
 	}
 	c.AddCommand(list, get,
 		drainCmd(a, "drain", "Stop scheduling on nodes; running tasks continue and workspaces move", true),
-		drainCmd(a, "undrain", "Resume scheduling on drained nodes", false),
+		drainCmd(a, "undrain", "Resume scheduling on drained nodes, and cancel scheduled drains", false),
 		declareDeadCmd(a), removeNodeCmd(a))
 	c.AddCommand(cordonCmds(a)...)
 	return c
 }
 
 func drainCmd(a *cli.App, name, short string, drain bool) *cobra.Command {
-	var wait, checkpoint bool
-	var reason string
+	var wait, checkpoint, keepWindow bool
+	var reason, at string
 	var moveAfter time.Duration
 	c := &cobra.Command{
 		Use: name + " NODE...", Short: short, Args: cli.SomeIDs, ValidArgsFunction: completeNodes(a),
 		Example: "  holdfast nodes " + name + " NODE",
 		RunE: func(c *cobra.Command, args []string) error {
+			var start *time.Time
+			if c.Flags().Changed("at") {
+				parsed, err := parseDrainTime(at, time.Now())
+				if err != nil {
+					return err
+				}
+				start = &parsed
+			}
 			return a.With(func(cl *client.Client) error {
 				set := func(id string) (*client.Node, error) {
+					if keepWindow {
+						return cl.UndrainKeepingWindow(c.Context(), id)
+					}
 					if !drain {
 						return cl.Drain(c.Context(), id, false)
 					}
-					req := client.ReasonedDrainRequest{Drain: true, Reason: reason, Checkpoint: checkpoint}
+					req := client.ReasonedDrainRequest{Drain: true, Reason: reason, Checkpoint: checkpoint, At: start}
 					if c.Flags().Changed("move-after") {
 						req.MoveAfter = new(client.Duration(moveAfter))
 					}
@@ -84,14 +95,19 @@ func drainCmd(a *cli.App, name, short string, drain bool) *cobra.Command {
 					if n.Drain != nil && n.Drain.MoveAt != nil && time.Until(*n.Drain.MoveAt) > time.Second {
 						a.Note("workspaces may stay on %s until %s; --move-after 0s moves them now", cli.Clean(cmp.Or(n.Name, n.ID)), cli.Stamp(n.Drain.MoveAt))
 					}
+					noteWindow(a, n)
 					if wait {
 						drained = append(drained, n.ID)
-						return nil
+					} else {
+						err = sayNode(a, n)
 					}
-					return sayNode(a, n)
+					if start != nil && !a.JSON {
+						showLateTasks(a, n)
+					}
+					return err
 				})
 				return cmp.Or(a.Each(drained, func(id string) error {
-					n, err := awaitDrained(c.Context(), a, cl, id)
+					n, err := awaitDrained(c.Context(), a, cl, id, start != nil)
 					if err != nil {
 						return err
 					}
@@ -107,6 +123,10 @@ func drainCmd(a *cli.App, name, short string, drain bool) *cobra.Command {
 		c.Flags().StringVar(&reason, "reason", "", reasonUsage)
 		c.Example += "\n  holdfast nodes drain --wait --move-after 30m NODE"
 		c.Example += "\n  holdfast nodes drain --wait --reason 'new disk' NODE\n  holdfast nodes drain --wait --checkpoint NODE"
+		c.Flags().StringVar(&at, "at", "", "start the drain at this `TIME`, in RFC 3339 or as a duration; until then, take only tasks that end in time or are preemptible")
+		c.Example += "\n  holdfast nodes drain --at 72h --reason 'new kernel' NODE"
+	} else {
+		c.Flags().BoolVar(&keepWindow, "keep-window", false, "keep a drain that was scheduled with --at, also if it has started")
 	}
 	return c
 }
@@ -261,6 +281,9 @@ func listNodes(ctx context.Context, a *cli.App, cl *client.Client) error {
 			if n.State == "ready" && n.NoTasks != "" {
 				n.State += ",no-tasks"
 			}
+			if awaitsWindow(&n) {
+				n.State += ",window"
+			}
 			row := []string{n.ID, n.Name, n.State, presentRole(&n), n.Addr,
 				fmt.Sprintf("%d/%dm", n.UsedCPUMillis, n.CPUMillis),
 				cli.Size(n.UsedMemoryBytes) + "/" + cli.Size(n.MemoryBytes), fmt.Sprint(n.Running), strings.Join(n.Weaker, ","), cli.Labels(n.Labels),
@@ -270,6 +293,7 @@ func listNodes(ctx context.Context, a *cli.App, cl *client.Client) error {
 		t.PrintThings(a.Out)
 		for _, n := range l.Nodes {
 			noteClosures(a, &n)
+			noteWindow(a, &n)
 			if n.NoTasks != "" {
 				a.Note("%s runs no tasks: %s", cli.Clean(cmp.Or(n.Name, n.ID)), cli.Clean(n.NoTasks))
 			} else if n.LowDisk {
@@ -313,11 +337,13 @@ func devicesOf(n *client.Node) string {
 
 func showNode(a *cli.App, n *client.Node) {
 	a.Fields("ID", n.ID, "Name", n.Name, "State", n.State, "Cordoned", describeNote(a, n.Cordon), "Drained", describeNote(a, n.Drain),
+		"Next drain", describeWindow(n),
 		"Role", presentRole(n), "Address", n.Addr, "Version", n.Version, "Features", featureLevel(n.FeatureLevel),
 		"CPU", fmt.Sprintf("%d of %d millis", n.UsedCPUMillis, n.CPUMillis),
 		"Memory", cli.Size(n.UsedMemoryBytes)+" of "+cli.Size(n.MemoryBytes), "Disk", freeDisk(n), "Devices", devicesOf(n),
 		"Running", fmt.Sprint(n.Running), "Labels", cli.Labels(n.Labels), "Abilities", strings.Join(n.Abilities, ", "),
 		"Weaker", strings.Join(n.Weaker, ", "), "No tasks", n.NoTasks, "Stays because", n.ExitWaitsFor.String(), "Gossip", n.Gossip)
+	showLateTasks(a, n)
 }
 
 func completeNodes(a *cli.App) cobra.CompletionFunc {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"holdfast/client"
@@ -104,15 +105,25 @@ func (f *Fleet) requireCordons(ctx context.Context) error {
 
 // reopen undoes vacate.
 func (f *Fleet) reopen(ctx context.Context, m *machine) error {
-	undo := func(marked *bool, command, mark string) error {
+	undo := func(marked *bool, mark string, command ...string) error {
 		if !*marked {
 			return nil
 		}
-		if err := cmp.Or(f.control, m).do(ctx, "api", "nodes", command, "--", m.nodeID); err != nil {
+		if err := cmp.Or(f.control, m).do(ctx, slices.Concat([]string{"api", "nodes"}, command, []string{"--", m.nodeID})...); err != nil {
 			return err
 		}
 		*marked = false
 		return m.do(ctx, "unmark", mark)
 	}
-	return errors.Join(undo(&m.Drained, "undrain", "drained"), undo(&m.Cordoned, "uncordon", "cordoned"))
+	undrain := []string{"undrain"}
+	if m.Drained {
+		n, err := query[client.Node](ctx, cmp.Or(f.control, m), "", "api", "nodes", "get", "--", m.nodeID)
+		if err != nil {
+			return err
+		}
+		if n.Window != nil { // an older release knows neither that nor the flag
+			undrain = append(undrain, "--keep-window")
+		}
+	}
+	return errors.Join(undo(&m.Drained, "drained", undrain...), undo(&m.Cordoned, "cordoned", "uncordon"))
 }

@@ -26,6 +26,10 @@ func DescribeNodes(cluster *client.PartitionList, names []string) (entries [][]s
 			"Partitions=" + strings.Join(n.Partitions, ","),
 			fmt.Sprintf("CfgTRES=cpu=%d,mem=%s,billing=%[1]d", n.CPUMillis/1000, sizeText(n.MemoryBytes/mebibyte)),
 		})
+		if reason := windowReason(n); reason != "" {
+			last := &entries[len(entries)-1]
+			*last = append(*last, "Reason="+reason)
+		}
 	}
 	return entries, err
 }

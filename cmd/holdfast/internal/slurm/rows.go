@@ -304,6 +304,8 @@ func (r *Row) reason() string {
 		return "JobArrayTaskLimit"
 	case r.Job.QueuedFor.Is(client.WaitQuota):
 		return "AssociationResourceLimit"
+	case r.Job.QueuedFor.Is(client.WaitWindow):
+		return "ReqNodeNotAvail, Reserved for maintenance"
 	}
 	return "Resources"
 }

@@ -42,6 +42,28 @@ func nodeState(n client.PartitionNode) (short, long string) {
 	return "alloc", "allocated"
 }
 
+// windowFlag is Slurm's mark on the state of a node that is reserved for maintenance.
+func windowFlag(n client.PartitionNode) string {
+	if n.DrainAt == nil {
+		return ""
+	}
+	return "$"
+}
+
+func windowReason(n client.PartitionNode) string {
+	if n.DrainAt == nil {
+		return ""
+	}
+	return "drain at " + timeText(*n.DrainAt, "")
+}
+
+func (g *nodeGroup) reason() string {
+	if len(g.nodes) == 0 {
+		return "none"
+	}
+	return cmp.Or(windowReason(g.nodes[0]), "none")
+}
+
 func ofNode(value func(client.PartitionNode) string) func(*nodeGroup) string {
 	return func(g *nodeGroup) string {
 		if len(g.nodes) == 0 {
@@ -112,11 +134,11 @@ func nodeFields() []field[nodeGroup] {
 		{'n', "nodehost", "HOSTNAMES", ofNode(func(n client.PartitionNode) string { return n.Name })},
 		{'t', "statecompact", "STATE", ofNode(func(n client.PartitionNode) string {
 			short, _ := nodeState(n)
-			return short
+			return short + windowFlag(n)
 		})},
 		{'T', "statelong", "STATE", ofNode(func(n client.PartitionNode) string {
 			_, long := nodeState(n)
-			return long
+			return long + windowFlag(n)
 		})},
 		{'c', "cpus", "CPUS", ofNode(func(n client.PartitionNode) string { return itoa(n.CPUMillis / 1000) })},
 		{'m', "memory", "MEMORY", ofNode(func(n client.PartitionNode) string { return itoa(n.MemoryBytes / mebibyte) })},
@@ -128,7 +150,7 @@ func nodeFields() []field[nodeGroup] {
 		{'A', "nodeai", "NODES(A/I)", func(g *nodeGroup) string { return strings.Join(g.counts(false)[:2], "/") }},
 		{'e', "freemem", "FREE_MEM", constant[nodeGroup]("N/A")},
 		{'O', "cpusload", "CPU_LOAD", constant[nodeGroup]("N/A")},
-		{'E', "reason", "REASON", constant[nodeGroup]("none")},
+		{'E', "reason", "REASON", (*nodeGroup).reason},
 		{'V', "cluster", "CLUSTER", constant[nodeGroup](ClusterName)},
 	}
 }

@@ -102,7 +102,7 @@ func (in *invocation) sbatch(ctx context.Context) error {
 
 // serverWarnings says if no node can run the job.
 func serverWarnings(job *client.Job) (warnings []string) {
-	if why := job.Steps[0].WaitingFor; why.Is(client.WaitNoNode) {
+	if why := job.Steps[0].WaitingFor; why.Is(client.WaitNoNode, client.WaitWindow) {
 		warnings = append(warnings, "the job waits: "+why.Text)
 	}
 	return warnings

@@ -83,6 +83,9 @@ func (s *Routes) getNode(ctx context.Context, c *core.Call, in *nodeInput) (*cor
 		return nil, err
 	}
 	reply, err := s.showNode(fsm.NodeID(in.ID), fresh)
+	if err == nil {
+		s.addLateTasks(c, &reply.Body)
+	}
 	if err == nil && reply.Body.Ephemeral && s.ephemeral != nil {
 		worker, _ := s.state.Node(fsm.NodeID(in.ID))
 		reply.Body.ExitWaitsFor = s.ephemeral.ExitWaitsFor(ctx, worker, s.seesCauses(c))
@@ -114,6 +117,9 @@ func (s *Routes) drainNode(ctx context.Context, c *core.Call, in *drainInput) (*
 		Checkpoint bool   `json:"checkpoint"`
 
 		MoveAfter *client.Duration `json:"move_after"`
+
+		At         *time.Time `json:"at"`
+		KeepWindow bool       `json:"keep_window"`
 	}
 	if p := core.Decode(in.RawBody, &req); p != nil {
 		return nil, p
@@ -138,14 +144,28 @@ func (s *Routes) drainNode(ctx context.Context, c *core.Call, in *drainInput) (*
 		}
 		c.Target += fmt.Sprintf(" move_after=%v", *moveAfter)
 	}
+	id := fsm.NodeID(in.ID)
+	switch {
+	case req.At != nil && !*req.Drain:
+		return nil, problem.InvalidAt("body.at", "needs drain to be true")
+	case req.KeepWindow && *req.Drain:
+		return nil, problem.InvalidAt("body.keep_window", "needs drain to be false")
+	case req.At != nil:
+		window := fsm.DrainWindow{Node: id, Reason: req.Reason, Checkpoint: req.Checkpoint}
+		if moveAfter != nil {
+			window.MoveAfter = *moveAfter
+		}
+		return s.scheduleDrain(ctx, c, in.Key, window, *req.At)
+	case !*req.Drain && s.state.RequireLevel(fsm.WindowLevel, "").Code == fsm.OK:
+		if req.KeepWindow {
+			c.Target += " keep_window=true"
+		}
+		return s.changeNode(ctx, c, in.Key, id, fsm.CmdUndrain, fsm.Undrain{Node: id, KeepWindow: req.KeepWindow})
+	}
 	if req.Reason != "" || req.Checkpoint || moveAfter != nil {
 		return s.closeNode(ctx, c, in.Key, fsm.CloseNode{Node: fsm.NodeID(in.ID), Drain: true, Closed: *req.Drain, Reason: req.Reason, Checkpoint: req.Checkpoint, MoveAfter: moveAfter})
 	}
-	index, _, err := s.ProposeChange(ctx, c, fsm.CmdDrainNode, in.Key, fsm.DrainNode{Node: fsm.NodeID(in.ID), Drain: *req.Drain})
-	if err != nil {
-		return nil, err
-	}
-	return s.showNode(fsm.NodeID(in.ID), core.Freshness{Index: index})
+	return s.changeNode(ctx, c, in.Key, id, fsm.CmdDrainNode, fsm.DrainNode{Node: id, Drain: *req.Drain})
 }
 
 type removeInput struct {
@@ -197,6 +217,7 @@ func (s *Routes) nodeWithDisk(v fsm.NodeView, peers map[fsm.NodeID]Peer) client.
 	if n.Drain != nil {
 		n.Drain.MoveAt = display.OptionalTime(note.MoveAt)
 	}
+	n.Window = showWindow(s.state, v.ID)
 	n.LostGVisor = note.LostGVisor(v)
 	d, _ := fsm.NodeDisks.Get(s.state, n.ID)
 	n.DiskBytes, n.FreeDiskBytes, n.LowDisk = d.TotalBytes, d.FreeBytes, d.Low

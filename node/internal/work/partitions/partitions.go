@@ -95,6 +95,9 @@ func List(state *fsm.State) client.PartitionList {
 		}
 		disk, _ := fsm.NodeDisks.Get(state, string(n.ID))
 		node := show(n, disk)
+		if window, _ := fsm.DrainWindows.Get(state, string(n.ID)); !window.Started {
+			node.DrainAt = display.OptionalTime(window.At)
+		}
 		for _, p := range list.Partitions {
 			if has(p, n.Labels) {
 				node.Partitions = append(node.Partitions, p.Name)

@@ -25,10 +25,14 @@ func ForShape(state *fsm.State, shape *fsm.Shape) *client.WaitReason {
 	fitsNow := scheduler.FitsNow(view, shape)
 	hasNode := fitsNow || scheduler.FitsWhenIdle(view, shape)
 	code := client.WaitCapacity
+	window := forWindow(state, view, shape)
+	awaitsPool := !hasNode && pools.MayStart(state, shape)
 	switch quota := forQuota(state, shape); {
+	case window != nil && !awaitsPool && (quota == nil || !hasNode):
+		return window
 	case !hasNode && pool.Misfit(shape) != "":
 		return reason(client.WaitNoNode, pool.Name, "the workers of pool %s %s; %s", pool.Name, pool.Misfit(shape), explainWait(view, state.Nodes(), shape))
-	case !hasNode && !pools.MayStart(state, shape):
+	case !hasNode && !awaitsPool:
 		code = client.WaitNoNode // more quota would not help
 	case fitsNow && yieldsToWorkspaces(state, view, shape):
 		return reason(code, "", "it is preemptible, so it starts only if that leaves the workspaces on its node enough memory to grow")

@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -84,7 +85,7 @@ func (m *Manager) Records(ctx context.Context, c *pipeline.Caller, q RecordQuery
 		page.bytes += ShownBytes(&j) + len(j.Plan.Steps[0].Spec)
 		record := client.JobRecord{Job: m.Summary(j, page.running), Mine: j.Owner == c.Principal, Spec: *taskspec.Show(spec)}
 		if record.Steps[0].Tasks.Running < j.Steps[0].Active {
-			record.QueuedFor = waiting.ForQuota(m.Host.State, &spec.Shape)
+			record.QueuedFor = cmp.Or(waiting.ForQuota(m.Host.State, &spec.Shape), waiting.ForWindow(m.Host.State, &spec.Shape))
 		}
 		if spec.Slurm != nil && !spec.RunsOnce() {
 			record.Spec.RetryExitCodes = []int{formerRequeueCode}

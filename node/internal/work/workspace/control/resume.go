@@ -194,6 +194,9 @@ func (w sleeper) chooseHost(hosts []*host, now int64) *host {
 			busy = append(busy, h)
 		}
 	}
+	if lasting := slices.DeleteFunc(slices.Clone(free), func(h *host) bool { return h.DrainAt != 0 }); len(lasting) > 0 {
+		free = lasting
+	}
 	if home := slices.IndexFunc(free, func(h *host) bool { return h.ID == w.Home.ID }); home >= 0 {
 		return free[home]
 	}

@@ -71,6 +71,7 @@ export interface ClusterNode {
   weaker?: string[];
   cordon?: NodeNote;
   drain?: NodeNote;
+  window?: NodeNote & { started?: boolean };
 }
 
 export interface TaskSpec {

@@ -180,6 +180,18 @@ export function Note({ verb, of: note }: { verb: string; of?: NodeNote }) {
   ) : null;
 }
 
+export const awaitsDrain = (node: ClusterNode) => !!node.window && !node.window.started;
+
+/** A drain that starts later. */
+export function NextDrain({ node }: { node: ClusterNode }) {
+  return node.window && awaitsDrain(node) ? (
+    <small>
+      Drain scheduled by <Name of={node.window.by} />, starts <Time at={node.window.at} />
+      {node.window.reason && `: ${node.window.reason}`}
+    </small>
+  ) : null;
+}
+
 export function Cordon({ node }: { node: ClusterNode }) {
   const set = (cordon: boolean, reason?: string) => change("POST", `/v1/nodes/${node.id}/cordon`, { cordon, reason });
   if (node.cordon) return <Button run={() => set(false)}>Uncordon</Button>;
@@ -197,6 +209,7 @@ export function Cordon({ node }: { node: ClusterNode }) {
 export function Drain({ node }: { node: ClusterNode }) {
   const set = (drain: boolean, reason?: string) => change("POST", `/v1/nodes/${node.id}/drain`, { drain, reason });
   if (node.state === "draining") return <Button run={() => set(false)}>Undrain</Button>;
+  if (awaitsDrain(node)) return <Button run={() => set(false)}>Cancel drain</Button>;
   return (
     <Ask
       verb="Drain"
@@ -271,6 +284,7 @@ export function Cluster() {
                       <small>{n.no_tasks}</small>
                       <Note verb="Cordoned" of={n.cordon} />
                       <Note verb="Drained" of={n.drain} />
+                      <NextDrain node={n} />
                       {n.low_disk && !n.no_tasks && <small>Low on disk space</small>}
                       {n.weaker && <small>Isolation lacks {n.weaker.join(", ")}</small>}
                     </>

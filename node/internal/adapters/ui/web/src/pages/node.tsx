@@ -5,7 +5,7 @@ import { bytes, count, deviceName, labelList, number } from "../format";
 import { useLive } from "../live";
 import { href } from "../router";
 import type { ClusterNode } from "../types";
-import { Cordon, cores, Drain, Note, Share } from "./cluster";
+import { awaitsDrain, Cordon, cores, Drain, NextDrain, Note, Share } from "./cluster";
 
 export function NodePage({ id }: { id: string }) {
   const can = useCan();
@@ -37,6 +37,11 @@ export function NodePage({ id }: { id: string }) {
             {n.cordon && (
               <Notice>
                 <Note verb="Cordoned" of={n.cordon} />
+              </Notice>
+            )}
+            {awaitsDrain(n) && (
+              <Notice>
+                <NextDrain node={n} />
               </Notice>
             )}
             {n.drain && (
