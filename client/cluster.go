@@ -80,6 +80,8 @@ type ClusterStatus struct {
 
 	NeverBackedUp bool             `json:"never_backed_up,omitempty" doc:"No backup or snapshot of this cluster has been recorded"`
 	Problems      []ClusterProblem `json:"problems,omitzero" doc:"What is wrong now, critical problems first; absent from older releases"`
+
+	Restarts *Restarts `json:"restarts,omitempty" doc:"Work that has had to start again in the last hour; this is no problem"`
 }
 
 // Member is one server of the raft group.

@@ -115,6 +115,7 @@ func showCluster(a *cli.App, s *client.ClusterStatus) {
 		term = fmt.Sprint(s.Term)
 	}
 	showProblems(a, s)
+	showRestarts(a, s.Restarts)
 	a.Fields("Cluster", s.ClusterID, "Leader", leader, "Term", term,
 		"Index", fmt.Sprintf("%d applied, %d committed, on %s", s.Index, s.CommitIndex, memberName(s, s.AnsweredBy)),
 		"Tasks", fmt.Sprintf("%d queued, %d running, %d ended", s.Queued, s.Running, s.Finished),

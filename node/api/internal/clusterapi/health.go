@@ -21,7 +21,13 @@ func (s *Routes) addProblems(ctx context.Context, c *core.Call, status *client.C
 		Causes:    s.seesCauses(c),
 		Workspace: func(w fsm.Workspace) bool { return holds("list-workspaces", workspace.Resource(w)) },
 		Volume:    func(v fsm.Volume) bool { return holds("list-volumes", pipeline.Resource{Namespace: v.Namespace}) },
+		Task:      func(t *fsm.TaskView) bool { return s.mayList(c, t) },
 	})
+}
+
+func (s *Routes) mayList(c *core.Call, t *fsm.TaskView) bool {
+	task := pipeline.Resource{Kind: "task", Name: t.ID.String(), Owner: t.Owner, Namespace: fsm.NamespaceName(t.Shape.Namespace)}
+	return s.pipe.Check(c.Caller, "list-tasks", task) == nil
 }
 
 // seesCauses reports whether a caller may read the nodes' errors, which can name hosts and paths.

@@ -7,7 +7,6 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
-	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/display"
 )
@@ -53,10 +52,10 @@ func (s *Routes) addLateTasks(c *core.Call, n *client.Node) {
 		return
 	}
 	for _, t := range s.state.LateTasks(fsm.NodeID(n.ID)) {
-		late := client.LateTask{Task: t.ID.String(), Namespace: display.NamespaceOf(t.TaskView), Owner: t.Owner, EndsBy: display.OptionalTime(t.EndsBy)}
-		if s.pipe.Check(c.Caller, "list-tasks", pipeline.Resource{Kind: "task", Name: late.Task, Owner: t.Owner, Namespace: late.Namespace}) != nil {
+		if !s.mayList(c, t.TaskView) {
 			continue
 		}
+		late := client.LateTask{Task: t.ID.String(), Namespace: display.NamespaceOf(t.TaskView), Owner: t.Owner, EndsBy: display.OptionalTime(t.EndsBy)}
 		if job := t.Shape.Step.Job; job != 0 {
 			late.Job = job.String()
 		}

@@ -24,6 +24,8 @@ type Viewer struct {
 	// Workspace reports whether a workspace may be named. Others are only counted.
 	Workspace func(fsm.Workspace) bool
 	Volume    func(fsm.Volume) bool // likewise
+	// Task is the same for the work that has had to start again. If nil, the status has none.
+	Task func(*fsm.TaskView) bool
 }
 
 // Service is one server's view of the cluster's health.
@@ -99,6 +101,9 @@ func (s *Service) Complete(ctx context.Context, status *client.ClusterStatus, vi
 		return
 	}
 	status.NeverBackedUp = f.backup.LastAt == nil
+	if viewer.Task != nil {
+		status.Restarts = restartCost(s.host.State, f.clock.Time, viewer.Task)
+	}
 }
 
 func (s *Service) gather(ctx context.Context, status *client.ClusterStatus) *facts {
