@@ -16,6 +16,7 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
+	"holdfast/node/nodetest"
 )
 
 // These tests do what E2B's Python SDK does, which polls its watchers and shares one HTTP/2 connection.
@@ -123,6 +124,7 @@ func TestE2BPythonSDK(t *testing.T) {
 		"a refused upload is read":        pythonRefusedUpload,
 		"errors name their cause":         pythonErrors,
 		"the timeout starts when ready":   pythonTimeoutStartsWhenReady,
+		"a pause that ends processes":     pythonPause,
 		"commands leave room for a kill":  pythonManyCommands,
 	} {
 		t.Run(name, func(t *testing.T) { test(newPythonSDK(t, n)) })
@@ -204,6 +206,37 @@ func pythonTimeoutStartsWhenReady(s pythonSDK) {
 	mcpContains(s.T, s.send("", "POST /sandboxes/"+box.ID+"/pause", "{}"), "204 ")
 	expect("a resume", func() []pythonSandbox {
 		return []pythonSandbox{s.sandbox("POST /sandboxes/"+box.ID+"/connect", `{"timeout":30}`)}
+	})
+}
+
+func pythonPause(s pythonSDK) {
+	const key = "holdfast.e2b.pause-ended-processes-at"
+	box := s.sandbox("POST /sandboxes", `{"autoPause":true,"envVars":{"HOLDFAST_ON_LOSS":"fail"}}`)
+	route := "POST /sandboxes/" + box.ID
+	pauseAfter := func(script string) map[string]string {
+		mcpContains(s.T, s.read(s.start(box, script)), `"exitCode":0`)
+		mcpContains(s.T, s.send("", route+"/pause", `{"memory":true}`), "204 ")
+		return s.sandbox(route+"/connect", "{}").Metadata
+	}
+	if metadata := pauseAfter("true"); len(metadata) != 0 {
+		s.Errorf("a pause without processes gave %v", metadata)
+	}
+	first := pauseAfter("sleep 600 >/dev/null 2>&1 &")
+	if len(first) != 1 || first[key] == "" {
+		s.Fatalf("a pause with a process gave %v", first)
+	}
+	if metadata := s.fork(box, "{}")[0].Metadata; len(metadata) != 0 {
+		s.Errorf("a fork has %v", metadata)
+	}
+	s.sandbox("POST /sandboxes", fmt.Sprintf(`{"metadata":{%q:%q}}`, key, first[key]))
+
+	mcpContains(s.T, s.read(s.start(box, "sleep 600 >/dev/null 2>&1 &")), `"exitCode":0`)
+	mcpContains(s.T, s.send("", route+"/timeout", `{"timeout":0}`), "204 ")
+	nodetest.Eventually(s, func() error {
+		if at := s.sandbox("GET /sandboxes/"+box.ID, "").Metadata[key]; at == first[key] {
+			return fmt.Errorf("the pause at the timeout has left %s", at)
+		}
+		return nil
 	})
 }
 

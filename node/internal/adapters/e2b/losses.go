@@ -29,6 +29,7 @@ const stopWarning = "the sandbox was stopped or moved while the command ran, so 
 const (
 	keyRolledBack    = labelPrefix + "rolled-back-at"
 	keyProcessesLost = labelPrefix + "processes-lost-at"
+	keyPause         = workspace.PauseLabel // no loss, since the program asked for it
 )
 
 func (s *sandbox) addLosses(w *client.Workspace) {
@@ -37,12 +38,18 @@ func (s *sandbox) addLosses(w *client.Workspace) {
 			s.Metadata[key] = at.UTC().Format(time.RFC3339Nano)
 		}
 	}
+	pause := labelsOf(w)[keyPause]
+	pausedAt, _ := time.Parse(time.RFC3339Nano, pause)
+	if pausedAt.After(w.CreatedAt) { // a fork has the labels of its source
+		s.Metadata[keyPause] = pause
+	}
 }
 
 // dropLosses lets a program replace a sandbox by one with the same metadata.
 func (n *newSandbox) dropLosses() {
 	delete(n.Metadata, keyRolledBack)
 	delete(n.Metadata, keyProcessesLost)
+	delete(n.Metadata, keyPause)
 }
 
 // loss is what a sandbox has lost since its program was last told.

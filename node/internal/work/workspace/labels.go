@@ -2,6 +2,7 @@ package workspace
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/fsm"
@@ -14,6 +15,23 @@ const (
 	StartLabel      = "holdfast.e2b.start"       // its spec has a start or ready command
 	FilesOnlyLabel  = "holdfast.e2b.files-only"  // its processes are not saved when its deadline stops it
 )
+
+// PauseLabel holds the time of the latest pause that ended processes of such a sandbox, in RFC 3339.
+const PauseLabel = "holdfast.e2b.pause-ended-processes-at"
+
+// labelsAfterPause returns the labels of a workspace whose processes a requested stop has just ended.
+// It reports false unless the workspace is a sandbox, and the stop a pause: only that leaves it no time.
+func labelsAfterPause(w fsm.WorkspaceRecord, now time.Time) (_ []fsm.Label, isPause bool) {
+	isSandbox := LifecycleOf(w.State.Labels).Timeout != 0
+	pausedAtDeadline := w.Expired(now.UnixNano()) && !w.State.DeleteAtDeadline
+	if !isSandbox || w.State.Deadline != 0 && !pausedAtDeadline {
+		return nil, false
+	}
+	labels := slices.DeleteFunc(slices.Clone(w.State.Labels), func(l fsm.Label) bool { return l.Key == PauseLabel })
+	labels = append(labels, fsm.Label{Key: PauseLabel, Value: now.UTC().Format(time.RFC3339Nano)})
+	slices.SortFunc(labels, func(a, b fsm.Label) int { return strings.Compare(a.Key, b.Key) })
+	return labels, true
+}
 
 // SandboxTimeout is how long such a sandbox runs by default.
 const SandboxTimeout = 5 * time.Minute

@@ -8,11 +8,12 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/storage/blobs"
 	"holdfast/node/internal/storage/workcopy"
 	"holdfast/node/internal/work/workspace/lifecycle"
 )
 
-// This file tells operators of the endings that users notice.
+// This file records the endings that users notice.
 
 // disruption is an ending that interrupted a workspace, or cost it its processes.
 type disruption struct {
@@ -36,10 +37,35 @@ var recordDisruption = attempt.DefineMethod("workspace.disrupted", func(ctx cont
 	return struct{}{}, nil
 })
 
+// recordEndedProcesses follows a requested stop that ended processes, because the runtime cannot keep them.
+var recordEndedProcesses = attempt.DefineMethod("workspace.processes_ended", func(ctx context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (struct{}, error) {
+	w, _ := h.State.Workspace(attemptOf(task).Key)
+	labels, isPause := labelsAfterPause(w, h.ClusterTime())
+	if w.Task != task.ID || !isPause {
+		return struct{}{}, nil
+	}
+	update := fsm.UpdateWorkspace{Key: w.Key(), CreatedAt: w.CreatedAt, Options: fsm.WorkspaceOptions{SetLabels: true, Labels: labels}}
+	_, err := h.Propose(ctx, task.Owner, fsm.CmdUpdateWorkspace, update)
+	return struct{}{}, blobs.AttemptError(err)
+})
+
+// reportEndedProcesses precedes the result of an attempt, so a pause returns only after it.
+func (in *instance) reportEndedProcesses(ctx context.Context) {
+	if !in.interrupted.requestEndsProcesses {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
+	defer cancel()
+	if _, err := recordEndedProcesses.Call(ctx, in.Attempt, struct{}{}); err != nil {
+		in.service.host.Log.Warn("could not record that a stop ended a workspace's processes", "task", in.Key.Task, "error", err)
+	}
+}
+
 // interruption is what a workspace was doing when its sandbox was ended.
 type interruption struct {
 	inUse, usedShm               bool
 	hadProcesses, hadSessions    bool
+	requestEndsProcesses         bool
 	idleFor                      time.Duration
 	memoryBytes, lackedDiskBytes int64
 	stake                        stakeSnapshot
@@ -52,7 +78,16 @@ func (in *instance) interruption(now time.Time) interruption {
 	return interruption{
 		inUse: hasSessions || justUsed, usedShm: in.stake.usesShm, hadProcesses: in.hasProcesses(), hadSessions: hasSessions,
 		idleFor: now.Sub(in.usedAt), memoryBytes: in.load.MemoryBytes(), lackedDiskBytes: in.lackedBytes, stake: in.snapshotStake(),
+		requestEndsProcesses: in.requestEndsProcesses(),
 	}
+}
+
+// requestEndsProcesses asks the sandbox, because a command may have started or ended since the last look.
+func (in *instance) requestEndsProcesses() bool {
+	if in.life.Ending.Cause != lifecycle.Request || in.life.CanKeepMemory {
+		return false
+	}
+	return in.sandbox.Load().Processes > in.ownProcesses
 }
 
 // noteInterruption is for a workspace that takes no more sessions, and is about to be paused. If
@@ -83,6 +118,7 @@ func disruptionOf(life lifecycle.Life, was interruption, kept bool) (d disruptio
 
 // reportDisruption follows the final save of a planned ending.
 func (in *instance) reportDisruption(ctx context.Context, life lifecycle.Life, saveErr error) {
+	in.reportEndedProcesses(ctx)
 	in.saving.Lock()
 	failure := saveErr
 	if c := in.lastCheckpoint; c != nil && failure == nil {
