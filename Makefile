@@ -145,6 +145,11 @@ test-v2: build gvisor ## Run the sandbox's tests in a virtual machine with cgrou
 	CGO_ENABLED=0 $(GO) test -c -trimpath -tags gvisor,vm -o bin/v2/ ./sandbox ./sandbox/cgroup ./sandbox/guest ./sandbox/internal/...
 	.ci/vm .ci/v2 $(V2FLAGS)
 
+.PHONY: test-arm64
+test-arm64: ## Run the self-test, a task, a Slurm job and a workspace in an emulated arm64 machine
+	CGO_ENABLED=0 GOARCH=arm64 $(GO) build -trimpath -ldflags '$(STAMP)' -o bin/arm64/holdfast ./cmd/holdfast
+	.ci/arm64/vm .ci/arm64/check bin/arm64/holdfast
+
 .PHONY: test-gpu
 test-gpu: build ## Run tasks with GPUs in a virtual machine, on a real driver and Mesa
 	.ci/gpu/prepare
