@@ -191,3 +191,15 @@ func BenchmarkGateway(b *testing.B) {
 	b.ReportMetric(float64(with)/float64(without), "with/without")
 	b.ReportMetric((with-without).Seconds()*1000/float64(b.N), "ms-added")
 }
+
+func TestClosedGatewayReturnsErrClosed(t *testing.T) {
+	g, err := idleSandbox(t, testRuntime(t, 0), Limits{}).OpenGateway()
+	mustDo(t, err)
+	g.Close()
+	if err := g.SetLoopback([]netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:80")}); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("SetLoopback: %v", err)
+	}
+	if err := g.HoldHandshakes(); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("HoldHandshakes: %v", err)
+	}
+}

@@ -1,6 +1,8 @@
 package linux
 
 import (
+	"errors"
+	"net"
 	"os"
 	"strconv"
 	"syscall"
@@ -8,14 +10,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// WithFD calls use with a descriptor, which nobody can close meanwhile. It returns os.ErrClosed if
-// that has happened before. Unlike File.Fd, it leaves the descriptor non-blocking.
+// WithFD calls use with a descriptor, which nobody can close meanwhile. If that has happened before, it
+// returns os.ErrClosed for a file, and net.ErrClosed for a socket of package net. Unlike File.Fd, it
+// leaves the descriptor non-blocking.
 func WithFD(file syscall.Conn, use func(fd int) error) error {
 	raw, err := file.SyscallConn()
 	if err != nil {
 		return os.ErrClosed
 	}
 	closed := raw.Control(func(fd uintptr) { err = use(int(fd)) })
+	if errors.Is(closed, net.ErrClosed) {
+		return closed
+	}
 	if closed != nil {
 		return os.ErrClosed
 	}
