@@ -38,3 +38,10 @@ func TestKernelLimitsCanBeRaised(t *testing.T) {
 		}
 	})
 }
+
+func TestOpenFilesMayReachTheNodesLimit(t *testing.T) {
+	limits := Limits{OpenFiles: int64(linux.HardLimit(unix.RLIMIT_NOFILE))}
+	if err := limits.withinMachine(); err != nil {
+		t.Error(err)
+	}
+}

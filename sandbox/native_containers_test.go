@@ -282,3 +282,8 @@ func TestFreezeAndCancelWhileWaitingForOwnFUSE(t *testing.T) {
 	mustDo(t, os.WriteFile(filepath.Dir(neighbour.file)+"/reply", nil, 0o644))
 	wantOutput(t, neighbour.outcome(), "lookup ENOENT\n")
 }
+
+func TestContainersRefuseAWritableRoot(t *testing.T) {
+	spec := Spec{Containers: true, Account: &HostAccount{}, Writable: true}
+	wantComplaint(t, "a writable root", spec.validContainers(), "Containers")
+}

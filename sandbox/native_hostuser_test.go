@@ -104,3 +104,10 @@ func TestHostUsersAreChecked(t *testing.T) {
 		}
 	}
 }
+
+func TestHostUserNeedsAListedGroup(t *testing.T) {
+	spec := withDefaults(shell("true"))
+	spec.Mounts = []Mount{{Source: diskDir(t), Target: "/lab", HostUser: User{labRunner.UID, labRunner.GID + 1}}}
+	_, err := hostUserRuntime(t).Start(t.Context(), spec, Streams{})
+	wantComplaint(t, "an unlisted group", err, "Mounts")
+}

@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"net"
 	"os"
 	"testing"
 	"time"
@@ -20,5 +21,22 @@ func TestNetworkGoesOnlyToItsOwner(t *testing.T) {
 		}
 		n.rest.Stop()
 		ns.Close()
+	}
+}
+
+// The node may still hold the proxy's listener, and a gateway leaves its route behind.
+func TestNetworkWithTheNodesSocketsIsNotUsedAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		proxy func(net.Listener)
+		kept  int
+	}{"plain": {nil, 1}, "proxy": {func(l net.Listener) { l.Close() }, 0}} {
+		r := ownerRuntime(t, 0, "ann")
+		gone(t, r, Spec{Owner: "ann", Proxy: c.proxy}, "network")
+		r.networks.mu.Lock()
+		kept := len(r.networks.idle)
+		r.networks.mu.Unlock()
+		if kept != c.kept {
+			t.Errorf("%s: %d namespaces are kept, want %d", name, kept, c.kept)
+		}
 	}
 }

@@ -215,3 +215,13 @@ func TestPoolLearnsLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestReadOnlyAttachmentStartsWarm(t *testing.T) {
+	spec := shell("cat /data/file")
+	spec.Attachments = []Attachment{{Target: "/data", Layers: []string{layerWith(t, "file", "attached\n")}}}
+	s, stdout, stderr := start(t, poolRuntime(t, 0, 1), spec)
+	wantOutput(t, outcome{s.Wait(), stdout.String(), stderr.String()}, "attached\n")
+	if !s.warm {
+		t.Error("it started cold")
+	}
+}

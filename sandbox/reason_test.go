@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"holdfast/chaos/suite"
+	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/protocol"
 )
 
 // Processes that each stay below the limit pass it together: a resource limit
@@ -124,4 +126,26 @@ func TestKilledTaskNamesEveryLimit(t *testing.T) {
 	if res.Reason != EndTimeout || !flagged || !strings.Contains(res.Message, "killed") || !strings.Contains(res.Message, "scratch") {
 		t.Errorf("%+v", res)
 	}
+}
+
+// An init that the kernel killed for memory sends no report.
+func TestInitKilledForMemoryIsNotLost(t *testing.T) {
+	s := &Sandbox{initProcess: &initProcess{}, limits: Limits{MemoryBytes: 32 << 20}}
+	res := s.judge(protocol.Report{}, protocol.ErrInitGone, "", cgroup.Usage{OOMKills: 1})
+	if res.Reason != EndOutOfMemory || res.Signal != "SIGKILL" || strings.Contains(res.Message, "vanished") {
+		t.Errorf("%+v", res)
+	}
+}
+
+func TestKillAfterTheCommandsEndKeepsItsResult(t *testing.T) {
+	inParallel(t)
+	// The sandbox outlives its command while it waits for the filter's output.
+	s, _, _ := start(t, testRuntime(t, 0), shell(`exec bash -c 'exec > >(sleep 30; cat); echo late; exit 3'`))
+	eventually(t, "the command has ended", func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.ended
+	})
+	s.Kill(EndTimeout)
+	wantExit(t, outcome{Result: s.Wait()}, 3)
 }

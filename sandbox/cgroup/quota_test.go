@@ -33,3 +33,19 @@ func TestReleaseCPU(t *testing.T) {
 		}
 	}
 }
+
+func TestQuotaFollowsAChangeOfTheMaximumAlone(t *testing.T) {
+	d := group(t, 2, []string{CPU}, "cpu.max", "cpu.weight")
+	g := Group{dirs: []groupDir{d}}
+	for _, c := range []struct {
+		maxMillis int64
+		want      string
+	}{{4000, "400000 100000"}, {2000, "200000 100000"}, {0, "100000 100000"}} {
+		if err := g.Limit(Limits{CPUMillis: 1000, MaxCPUMillis: c.maxMillis}); err != nil {
+			t.Fatal(err)
+		}
+		if got := read(t, d.path+"/cpu.max"); got != c.want {
+			t.Errorf("with a maximum of %d: %q, want %q", c.maxMillis, got, c.want)
+		}
+	}
+}

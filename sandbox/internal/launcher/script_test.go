@@ -119,3 +119,33 @@ func TestUserNamespaceIsCreatedWithSysAdmin(t *testing.T) {
 		t.Errorf("user %d, capabilities %#x, error %v", uid, caps[0].Effective, err)
 	}
 }
+
+func TestLandlockOpensOnlyWritableInnerGrants(t *testing.T) {
+	names, err := testScript(t, &protocol.SandboxRequest{As: protocol.TaskUser{UID: 7}, Mounts: []protocol.MountTarget{
+		{Target: "/data", Dir: true},
+		{Target: "/data/in", Dir: true, Nested: true},
+		{Target: "/data/out", Dir: true, Nested: true, Writable: true},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for target, want := range map[string]bool{"/data": false, "/data/in": false, "/data/out": true} {
+		if got := slices.Contains(names, "allow changes in "+target); got != want {
+			t.Errorf("Landlock allows changes in %s: %t", target, got)
+		}
+	}
+}
+
+// Landlock allows changes everywhere in a writable root, so only the mount protects /proc.
+func TestProcOfAWritableRootIsReadOnlyUnlessAskedFor(t *testing.T) {
+	for _, c := range []struct{ gpu, writableProc bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
+		req := &protocol.SandboxRequest{As: protocol.TaskUser{UID: 7}, Off: protocol.CtlSeccomp, Writable: true, GPU: c.gpu, WritableProc: c.writableProc}
+		names, err := testScript(t, req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if readOnly := slices.Contains(names, "make /proc read-only"); readOnly == c.writableProc {
+			t.Errorf("%+v: /proc is read-only: %t", c, readOnly)
+		}
+	}
+}
