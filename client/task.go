@@ -43,6 +43,8 @@ type TaskSpec struct {
 
 	FilesFrom string `json:"files_from,omitempty" maxLength:"128" doc:"Start with a private copy of the files of template:NAME, of the stopped workspace:NAME, or of the save with this digest. Nothing else is inherited, and only a template's name is returned"`
 
+	FreshOutputs bool `json:"fresh_outputs,omitempty" doc:"With files_from, start without the files that the save has in the outputs. Directories and inputs stay"`
+
 	RetryExitCodes   []int `json:"retry_exit_codes,omitempty" maxItems:"255" doc:"Retry only after these exit codes, where 124 includes a timeout and 137 running out of memory; default after any failure"`
 	RetryMemoryBytes int64 `json:"retry_memory_bytes,omitempty" minimum:"0" doc:"A task that is killed for memory runs again with twice as much, up to this, without using a retry"`
 	Resume           bool  `json:"resume,omitempty" doc:"Start each attempt with the outputs that the last one stored, in place of inputs of the same names"`

@@ -244,6 +244,9 @@ type Spec struct {
 	KillBackground bool `cbor:"500,keyasint,omitempty" level:"12,kill_background"`
 
 	Slurm *SlurmJob `cbor:"520,keyasint,omitempty" level:"12,slurm"`
+
+	// FreshOutputs removes the files that Save has in Outputs from each attempt's copy.
+	FreshOutputs bool `cbor:"649,keyasint,omitempty" level:"13,fresh_outputs"`
 }
 
 // ForBuild reports whether the spec is that of an image build's workspace.

@@ -46,7 +46,7 @@ func (x *extractor) postpone(h *tar.Header) bool {
 // addPostponed gives each link the direct way to its target, which no later link can change.
 func (x *extractor) addPostponed() error {
 	for _, h := range x.postponed {
-		if to, inside := resolveIn(x.root, nil, path.Dir(h.Name)+"/"+h.Linkname); inside {
+		if to, inside := ResolveLinks(x.root.Readlink, nil, path.Dir(h.Name)+"/"+h.Linkname); inside {
 			if direct, err := filepath.Rel(path.Dir(h.Name), to); err == nil {
 				h.Linkname = filepath.ToSlash(direct)
 			}
@@ -122,11 +122,12 @@ func (p *packer) locate(name string) string {
 // resolve follows the links in a path, unless they leave the root or loop. The
 // result need not exist.
 func (p *packer) resolve(name string) (resolved string, inside bool) {
-	return resolveIn(p.root, p.Dirs, name)
+	return ResolveLinks(p.root.Readlink, p.Dirs, name)
 }
 
-// resolveIn is resolve for a root that programs see under the absolute paths dirs.
-func resolveIn(root *os.Root, dirs []string, name string) (resolved string, inside bool) {
+// ResolveLinks follows the links in a relative path, in a tree that programs see under the absolute paths
+// dirs. It reports false if they leave the tree or loop. readlink fails for a name that is no link.
+func ResolveLinks(readlink func(name string) (string, error), dirs []string, name string) (resolved string, inside bool) {
 	resolved = "."
 	for rest, hops := name, 0; rest != ""; {
 		var part string
@@ -135,7 +136,7 @@ func resolveIn(root *os.Root, dirs []string, name string) (resolved string, insi
 		if next == ".." {
 			return "", false
 		}
-		target, err := root.Readlink(next)
+		target, err := readlink(next)
 		if err != nil {
 			resolved = next
 			continue

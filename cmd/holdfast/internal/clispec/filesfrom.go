@@ -8,8 +8,10 @@ import (
 
 func filesFromFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
 	from := f.String("files-from", "", "start with the files of a `save`: template:NAME, workspace:NAME if that is stopped, or a digest")
+	fresh := f.Bool("fresh-outputs", false, "with --files-from, start without the files that the save has in the outputs")
 	return func(t *client.TaskSpec) error {
 		t.FilesFrom = *from
+		t.FreshOutputs = *fresh
 		return nil
 	}
 }

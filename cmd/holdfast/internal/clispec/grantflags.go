@@ -44,7 +44,7 @@ var Places = map[string]string{
 	"allow_hosts": "allow-host", "credentials": "credential", "image": "image", "image_secret": "image-secret",
 	"writable": "writable", "user": "user", "runtime": "runtime", "docker": "docker", "inputs": "input",
 	"outputs": "output", "disk_bytes": "disk", "stdin_blob": "stdin", "optional_outputs": "optional-output",
-	"await_background": "await-background", "kill_background": "kill-background", "host_account": "host-account", "containers": "containers", "files_from": "files-from", "output_to": "output-to", "overwrite": "overwrite",
+	"await_background": "await-background", "kill_background": "kill-background", "host_account": "host-account", "containers": "containers", "files_from": "files-from", "fresh_outputs": "fresh-outputs", "output_to": "output-to", "overwrite": "overwrite",
 	"open_files": "open-files", "file_watches": "file-watches", "lost_after": "lost-after", "retry_exit_codes": "retry-on",
 	"retry_memory_bytes": "retry-memory", "resume": "resume", "preemptible": "preemptible", "volumes": "volume", "resources.max_cpu_millis": "max-cpus", "deny_addresses": "deny-address",
 }

@@ -29,7 +29,7 @@ const (
 
 // notForBuilds are the flags of a spec that a Dockerfile replaces, or that concern a task's own command.
 var notForBuilds = []string{
-	"image", "no-entrypoint", "writable", "user", "work-dir", "stdin", "await-background", "kill-background", "input", "files-from", "follow-links",
+	"image", "no-entrypoint", "writable", "user", "work-dir", "stdin", "await-background", "kill-background", "input", "files-from", "fresh-outputs", "follow-links",
 	"output", "optional-output", "output-to", "overwrite", "output-limit", "on-output-limit", "keep", "resume", "preemptible", "retry-on", "retry-memory", "volume",
 	"host-account", "containers",
 }

@@ -18,7 +18,7 @@ import (
 // flagGroups order the help of the commands that take a spec's flags.
 var flagGroups = []struct{ title, flags string }{
 	{"Program", "image image-secret no-entrypoint writable user runtime docker env work-dir stdin"},
-	{"Files", "input files-from max-tree-bytes follow-links output optional-output output-to overwrite disk scratch keep volume mount host-account containers"},
+	{"Files", "input files-from max-tree-bytes follow-links output optional-output fresh-outputs output-to overwrite disk scratch keep volume mount host-account containers"},
 	{"Network and secrets", "allow-host deny-address credential network use-secret secret-env secret"},
 	{"Limits", "cpus max-cpus cpu-millis memory gpus device pids open-files file-watches timeout cpu-time grace await-background kill-background output-limit on-output-limit io-read io-write io-weight"},
 	{"Arrays and dependencies", "array each-line each-row separator header-line each-input key null batch max-parallel max-failures after after-any after-each input-from reuse reusable dry-run"},

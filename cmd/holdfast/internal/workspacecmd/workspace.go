@@ -60,7 +60,7 @@ func NoteWorkspace(a *cli.App, notice string) {
 
 // commandFlags are the flags of a spec that concern a task's own command and its
 // results. Workspaces and templates have neither.
-var commandFlags = []string{"stdin", "no-entrypoint", "output", "optional-output", "output-to", "overwrite", "output-limit", "on-output-limit", "resume", "preemptible", "files-from", "await-background", "kill-background", "host-account", "containers"}
+var commandFlags = []string{"stdin", "no-entrypoint", "output", "optional-output", "output-to", "overwrite", "output-limit", "on-output-limit", "resume", "preemptible", "files-from", "fresh-outputs", "await-background", "kill-background", "host-account", "containers"}
 
 func hideFlags(f *pflag.FlagSet, names ...string) {
 	for _, name := range names {

@@ -57,16 +57,22 @@ func FillCopy(ctx context.Context, a *attempt.Attempt, share ShareFunc, files *c
 
 // prepareOver is prepareOutput over the layers of a save.
 func prepareOver(upper *os.Root, layerDirs, outputs []string) {
-	var below layers
+	below := openSaveLayers(layerDirs)
 	defer below.close()
+	for _, output := range outputs {
+		_ = below.prepareOutput(upper, output) // what the save has in its way stays, and the command meets that
+	}
+}
+
+// openSaveLayers opens the working directory in the layers of a save.
+func openSaveLayers(layerDirs []string) *layers {
+	below := new(layers)
 	for _, dir := range layerDirs {
 		if root, err := openWorkDirOf(dir); err == nil { // a save may lack it
 			below.roots = append(below.roots, root)
 		}
 	}
-	for _, output := range outputs {
-		_ = below.prepareOutput(upper, output) // what the save has in its way stays, and the command meets that
-	}
+	return below
 }
 
 // openWorkDirOf does not follow a link that a save has in the place of Path.

@@ -1,6 +1,10 @@
 package taskspec
 
 import (
+	"path"
+	"slices"
+	"strings"
+
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
@@ -25,6 +29,7 @@ type FoundSave struct {
 }
 
 func convertFilesFrom(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
+	convertFreshOutputs(t, spec, f)
 	if t.FilesFrom == "" {
 		return
 	}
@@ -32,6 +37,28 @@ func convertFilesFrom(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	if t.Resume || t.Build {
 		f.Add("files_from", "cannot be combined with resume or build")
 	}
+}
+
+func convertFreshOutputs(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
+	if !t.FreshOutputs {
+		return
+	}
+	spec.FreshOutputs = true
+	outputs := slices.Concat(t.Outputs, t.OptionalOutputs)
+	if t.FilesFrom == "" || len(outputs) == 0 {
+		f.Add("fresh_outputs", "needs outputs, and a save to start from")
+	}
+	for _, output := range outputs {
+		if IsEverything(output) {
+			f.Add("fresh_outputs", "would remove every file with the output %.100q: name only what the command writes", output)
+		}
+	}
+}
+
+// IsEverything reports whether an output is the whole working directory.
+func IsEverything(output string) bool {
+	name := path.Clean(output)
+	return name == "." || name == "*" || name == "**" || strings.HasPrefix(name, "**/") && IsEverything(name[len("**/"):])
 }
 
 // admitSave pins the save that a spec asks for, if the caller may read it. A stored spec keeps its own.
@@ -62,6 +89,7 @@ func (s *Admitter) admitSave(c *pipeline.Caller, spec *fsm.Spec, prefix string) 
 }
 
 func showFilesFrom(spec *fsm.Spec, t *client.TaskSpec) {
+	t.FreshOutputs = spec.FreshOutputs
 	switch {
 	case spec.Save == nil:
 	case spec.Save.Template != "":

@@ -64,6 +64,14 @@ func TaskHook(ctx context.Context, a *attempt.Attempt) error {
 			return withoutDigests(taskFillError(ctx, a, fmt.Errorf("restore the save: %w", err)))
 		}
 	}
+	if a.Spec.FreshOutputs { // apart from the inputs, which may reuse the names and inodes that this frees
+		err := fillWorkDir(a, files, func(dir *os.Root) error {
+			return workdir.ClearOutputs(ctx, dir, files.Overlay().Layers, a.Spec.Outputs)
+		})
+		if err != nil {
+			return taskFillError(ctx, a, err)
+		}
+	}
 	err = fillWorkDir(a, files, func(dir *os.Root) error { return workdir.FillCopy(ctx, a, workcopy.ShareInput, files, dir) })
 	if err != nil {
 		return taskFillError(ctx, a, err)
