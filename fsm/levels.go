@@ -323,3 +323,6 @@ const LingeringLevel = 13
 
 // StoredResultsLevel is the feature level of ReportStored.
 const StoredResultsLevel = 13
+
+// ProcessResultsLevel is the feature level of ProcessResults.
+const ProcessResultsLevel = 13

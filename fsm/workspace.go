@@ -128,6 +128,7 @@ func deleteWorkspace(tx *Tx, w Workspace, reason StopReason) {
 	Workspaces.Delete(tx, w.Key())
 	tx.workspaceDeleted(w, reason)
 	deleteHeaderRules(tx, w.Key())
+	forgetProcessResults(tx, w.Key())
 	tx.releaseWorkspaceVolumes(w.Namespace, w.Name)
 	if state, durable := WorkspaceStates.Get(tx, w.Key()); durable {
 		WorkspaceStates.Delete(tx, w.Key())

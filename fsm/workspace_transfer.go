@@ -57,6 +57,7 @@ var CmdTransferWorkspace = DefineCommand(132, "transfer_workspace", 5, func(tx *
 		w.State.Spec = withoutGrants(w.State.Spec)
 		tx.releaseWorkspaceVolumes(w.Namespace, w.Name)
 		w.State.Memory = WorkspaceMemory{} // the processes may hold the secrets
+		forgetProcessResults(tx, w.Key())
 	}
 	if c.To != c.From {
 		w.State.FormerOwner = c.From

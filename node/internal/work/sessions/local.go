@@ -50,7 +50,7 @@ func (s *Service) Processes(ctx context.Context, ref attempt.Ref) ([]client.Proc
 	return list.Processes, err
 }
 
-// EndedCommand is how the process with OneCommandTag has ended.
+// EndedCommand is how a background process has ended.
 type EndedCommand struct {
 	Process   string
 	Result    *client.ExecResult

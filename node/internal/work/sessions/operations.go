@@ -52,7 +52,7 @@ func (in *target) operate(ctx context.Context, req Request, p *peer) (result cli
 	if op == OpWatch && err == errAgentLost {
 		return result, errStopped
 	}
-	if in.ended() && op != OpExec && op != OpWatch && op != OpAttach { // its mounts are gone, and its last save may be over
+	if in.ended() && op != OpExec && op != OpWatch && op != OpAttach && op != OpUncollected { // its mounts are gone, and its last save may be over
 		return result, errors.New("the workspace stopped during the operation: try again")
 	}
 	return result, err
@@ -123,6 +123,8 @@ func (in *target) call(ctx context.Context, req Request) (any, error) {
 		return in.startProcess(ctx, req)
 	case OpProcesses:
 		return in.processes.list(), nil
+	case OpUncollected:
+		return in.uncollected(ctx, req), nil
 	case OpProcess, OpSignal, OpInput:
 		return in.controlProcess(ctx, req)
 	}

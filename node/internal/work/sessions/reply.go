@@ -35,6 +35,8 @@ func replyLimit(op Op) int64 {
 		return 48 << 20
 	case OpStart, OpProcess, OpSignal, OpInput: // the request of 1 MiB that started the process
 		return 20 << 20
+	case OpUncollected:
+		return 2 << 20
 	}
 	return 512 << 10 // four paths
 }

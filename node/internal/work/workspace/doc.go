@@ -43,7 +43,7 @@
 //	on any server    origin.go, remote.go, removal.go, notice.go
 //	for the leader   balance.go, suspend.go
 //	events           instance.go, activity.go, monitor.go, sleep.go, pressure.go, shutdown.go, endings.go
-//	effects          effects.go, open.go, save.go, volumes.go, finish.go, loss.go, stake.go
+//	effects          effects.go, open.go, save.go, volumes.go, finish.go, loss.go, stake.go, results.go
 //	for memory       memory.go, restore.go, memorydirs.go, agents.go
 //
 // Package agentstore keeps the programs that memory images need.

@@ -64,6 +64,9 @@ func (in *instance) perform(effect lifecycle.Effect, life lifecycle.Life) lifecy
 	began := time.Now()
 	switch effect {
 	case lifecycle.SaveFiles:
+		if !life.KeepsMemory() {
+			in.noteResults(in.ctx)
+		}
 		done.Err = in.saveBeforeEnding(life.Ending.Cause)
 	case lifecycle.AwaitCalls:
 		in.await(life, func() bool {

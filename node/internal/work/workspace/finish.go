@@ -39,6 +39,7 @@ func (in *instance) finish(ctx context.Context, exit *worker.Exit) {
 		tried()
 		life = in.send(lifecycle.Done{Round: life.Round, Err: err, Temporary: in.worthRetrying(ctx, err)})
 	}
+	in.recordResults(ctx)
 	in.reportDisruption(ctx, life, err)
 	in.explainOwnStop(ctx, life.Ending.Cause)
 	in.removeLastCheckpoint()

@@ -38,9 +38,10 @@ type instance struct {
 	saveState            // guarded by saving
 
 	// The rest is guarded by Service.mu.
-	life        lifecycle.Life
-	requests    []chan error // of the sessions that wait for an ending
-	interrupted interruption // as of its checkpoint, or of when life closed
+	life         lifecycle.Life
+	requests     []chan error            // of the sessions that wait for an ending
+	interrupted  interruption            // as of its checkpoint, or of when life closed
+	notedResults []sessions.EndedCommand // see noteResults
 	activity
 	stake      stake
 	schedule   workcopy.Schedule
@@ -130,6 +131,9 @@ func (in *instance) Control(ctx context.Context, req sessions.Request) (client.E
 		omitted, err := in.save(ctx, saveRequested)
 		omitted.Message = workcopy.JoinNotices(omitted.Message, in.volumeNotice())
 		return resultOf(omitted), err
+	}
+	if !req.Memory || !in.canKeepMemory() {
+		in.noteResults(ctx)
 	}
 	return client.ExecResult{}, in.end(ctx, requestedEnding(req, in.Spec.KillGrace, time.Now()))
 }
