@@ -5,12 +5,18 @@ import (
 	"strings"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 )
 
 // toolTerms rewrites the API's messages for a model, which knows tools and their
 // arguments, but not the CLI or the fields of a spec. A command that has no tool stays as it is.
 // Of two texts that begin alike, the longer must come first.
-var toolTerms = strings.NewReplacer(
+var toolTerms = translator{strings.NewReplacer(
+	"; see holdfast workspace ps and holdfast workspace get", "",
+	"start it with holdfast workspace start ", "start it with workspace_create, and set both workspace and from to ",
+	", or create it with holdfast template create", "; the user can create one",
+	"already exists: delete it, or choose another name", "already exists: choose another name",
+	"named saves: delete some first", "named saves: ask the user to delete some",
 	"holdfast workspace create", "workspace_create",
 	"holdfast workspace delete", "workspace_delete",
 	"holdfast workspace exec --detach", "workspace_start_process",
@@ -36,7 +42,17 @@ var toolTerms = strings.NewReplacer(
 	"--max-cpus (resources.max_cpu_millis)", "max_cpu_millis",
 	"--pids (resources.pids)", "processes",
 	"--disk (disk_bytes)", "disk_mib",
-)
+)}
+
+type translator struct{ terms *strings.Replacer }
+
+// dismissal ends a notice that no tool can dismiss.
+var dismissal = lazyregexp.New(` \('holdfast [^']*' dismisses this\)`)
+
+// Replace returns a message in the terms of the tools.
+func (t translator) Replace(message string) string {
+	return t.terms.Replace(dismissal().ReplaceAllString(message, ""))
+}
 
 // argumentNames maps the location of an invalid field to the argument that sets it.
 var argumentNames = strings.NewReplacer(

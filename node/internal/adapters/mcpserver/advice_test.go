@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"holdfast/fsm"
+	"holdfast/node/internal/work/workspace"
 )
 
 // Any message of a server can reach a model, so this translates all of the server's source.
@@ -60,5 +63,15 @@ func TestToolsThatRunCodeAreDestructive(t *testing.T) {
 		if takesCode := arguments["command"] != nil || arguments["code"] != nil; takesCode && (hint == nil || !*hint) {
 			t.Errorf("%s does not say that it is destructive", tool.Name)
 		}
+	}
+}
+
+func TestAdviceThatNoToolCanFollowIsReplaced(t *testing.T) {
+	var rolledBack fsm.WorkspaceRecord
+	rolledBack.Name = "dev"
+	rolledBack.State.Rollback = fsm.Rollback{Copy: "copy"}
+	notice := workspace.RollbackNotice(rolledBack)
+	if got := toolTerms.Replace(notice); !strings.Contains(notice, "holdfast workspace start") || strings.Contains(got, "holdfast") || !strings.HasPrefix(notice, got) {
+		t.Errorf("%q became %q", notice, got)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"reflect"
 	"time"
 
 	"github.com/modelcontextprotocol/go-sdk/jsonrpc"
@@ -76,7 +77,7 @@ func (s *Server) addTasksExtension() {
 			if p == nil || !hasTasks(p.Meta) {
 				return nil, errNeedsTasks
 			}
-			result, err := (&call{Client: requestOf(ctx).API, host: s.host}).taskMethod(ctx, method, p.TaskID)
+			result, err := (&call{Client: requestOf(ctx).API, host: s.host}).taskMethod(ctx, method, p.TaskID, s.adviceFilter(requestOf(ctx).Caller))
 			requestOf(ctx).unavailable.Store(client.HasCode(err, client.CodeUnavailable))
 			switch {
 			case p.TaskID == "", client.IsNotFound(err), client.IsInvalid(err), client.IsForbidden(err):
@@ -92,7 +93,7 @@ func (s *Server) addTasksExtension() {
 	}
 }
 
-func (c *call) taskMethod(ctx context.Context, method, id string) (mcp.Result, error) {
+func (c *call) taskMethod(ctx context.Context, method, id string, filter adviceFilter) (mcp.Result, error) {
 	acknowledged := &typedResult{ResultType: "complete"}
 	if method == "tasks/cancel" {
 		_, err := c.cancel(ctx, id)
@@ -118,6 +119,7 @@ func (c *call) taskMethod(ctx context.Context, method, id string) (mcp.Result, e
 	case "expired":
 		status.Status, status.Error = "failed", &jsonrpc.Error{Code: jsonrpc.CodeInternalError, Message: "no node could start the task in time"}
 	case "succeeded", "failed":
+		filter.result(reflect.ValueOf(&r).Elem())
 		report := resultText(r)
 		status.Status, status.Result = "completed", map[string]any{
 			"resultType": "complete", "isError": t.State == "failed",

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"reflect"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -119,7 +120,7 @@ func (s *Server) intercept(next mcp.MethodHandler) mcp.MethodHandler {
 		if list, ok := result.(*mcp.ListToolsResult); ok && err == nil {
 			list.CacheScope = "private"
 			list.Tools = slices.DeleteFunc(list.Tools, func(t *mcp.Tool) bool {
-				return s.host.Pipeline.Check(r.Caller, s.actions[t.Name], pipeline.Resource{}) != nil
+				return !s.mayUse(r.Caller, t.Name)
 			})
 		}
 		return result, err
@@ -198,12 +199,14 @@ func addTool[In, Out any](s *Server, t tool, run func(*call, context.Context, In
 		ctx = sessions.WithOptions(ctx, sessions.Options{NoRoot: true}) // the tools act only as the workspace's user
 		var notice atomic.Pointer[string]
 		notice.Store(new(""))
-		out, err = run(c, client.WithNotice(ctx, func(text string) { notice.Store(&text) }), in)
+		result, err := run(c, client.WithNotice(ctx, func(text string) { notice.Store(&text) }), in)
 		if r.cancelled.Err() != nil {
 			return nil, out, errCancelled
 		}
 		r.unavailable.Store(client.HasCode(err, client.CodeUnavailable))
-		return c.respond(out, explain(err), toolTerms.Replace(*notice.Load()))
+		filter := s.adviceFilter(r.Caller)
+		filter.result(reflect.ValueOf(&result).Elem())
+		return c.respond(result, filter.err(explain(err)), filter.text(toolTerms.Replace(*notice.Load())))
 	})
 }
 
