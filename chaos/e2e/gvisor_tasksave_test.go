@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"holdfast/chaos/suite"
+	"holdfast/client/poll"
 )
 
 func TestGVisorTaskStartsFromASave(t *testing.T) {
@@ -53,4 +54,34 @@ func TestGVisorWorkspaceStopsAfterItsCommand(t *testing.T) {
 	_, err = m.cl.Wait(m.ctx, w.Task)
 	m.ok(err)
 	m.contains(string(call("workspace_get_process", `{"workspace":"`+run.Workspace+`","process":"`+run.Process+`"}`)), `"exit_code":3`, `"output":"result\n"`)
+}
+
+func TestGVisorTaskStartsWithFreshOutputs(t *testing.T) {
+	suite.Mark(t, suite.Full)
+	t.Parallel()
+	m := startMachines(t, 1)
+	m.dir = m.TempDir()
+	m.createMachine("dev")
+	m.sh("dev", "cd /work; mkdir -p out/d; echo trial >out/d/old; chown -R ann out; chmod 700 out/d; head -c 5000000 /dev/urandom >big", "")
+	save := strings.TrimSpace(m.holdfast("workspace", "save", "dev"))
+	m.contains(m.holdfast("run", "--files-from", save, "--runtime", "gvisor", "--image", "box:1", "--user", "ann", "--output", "out", "--fresh-outputs",
+		"--", "sh", "-ec", "echo new >out/d/new; echo $(stat -c '%u %a' out/d) $(ls -A out/d)."), "1001 700 new.")
+}
+
+func TestGVisorStopWithoutMemoryKeepsResults(t *testing.T) {
+	suite.Mark(t, suite.Full)
+	t.Parallel()
+	m := startMachines(t, 1)
+	m.createMachine("dev")
+	process := m.commandTool("workspace_start_process", commandToolArgs{"workspace": "dev", "command": []string{"sh", "-c", "echo result; exit 3"}}).Process
+	poll.True(t, "the process to end", func() bool {
+		p, err := m.cl.Process(m.ctx, "dev", process)
+		return err == nil && p.Result != nil
+	})
+	_, err := m.cl.StopWorkspaceFilesOnly(m.ctx, "dev")
+	m.ok(err)
+	got := m.commandTool("workspace_get_process", commandToolArgs{"workspace": "dev", "process": process})
+	if got.outcome() != " 3" || got.Output != "result\n" {
+		t.Errorf("got %+v", got)
+	}
 }

@@ -60,6 +60,8 @@ type collector struct {
 	*call
 	workspace string
 	until     time.Time
+	earlier   occupants
+	empty     []string // the directories of items without files
 	writeReport
 }
 
@@ -83,7 +85,7 @@ func (c *collector) copyTask(ctx context.Context, id string) error {
 	case err != nil:
 		return err
 	case t.Workspace != "":
-		return fmt.Errorf("task %s has no outputs: its files are in workspace %s, until that is deleted", id, t.Workspace)
+		return c.copyCommand(ctx, t)
 	case !t.Terminal():
 		return fmt.Errorf("task %s is still %s: wait for it with get_task", id, t.State)
 	case t.State != "succeeded":
@@ -96,7 +98,11 @@ func (c *collector) copyTask(ctx context.Context, id string) error {
 	if !ok {
 		return cmp.Or(err, fmt.Errorf("task %s has no output files: it named none in outputs, or they were not stored or have expired", id))
 	}
-	return c.copyArchive(ctx, &stored, c.Directory)
+	if t.Spec != nil && t.Spec.Labels[staleOutputsLabel] != "" {
+		c.warn("Of task %s: %s.", id, staleOutputsNote(t.Spec.Labels[staleOutputsLabel]))
+	}
+	_, err = c.copyArchive(ctx, &stored, c.Directory)
+	return err
 }
 
 func (c *collector) copySweep(ctx context.Context, id, cursor string) error {
@@ -119,15 +125,28 @@ func (c *collector) copySweep(ctx context.Context, id, cursor string) error {
 	if err := c.WriteWorkspaceArchive(ctx, c.workspace, c.Directory, blob.Bytes(nil)); err != nil {
 		return err
 	}
-	if err := c.copyItems(ctx, id, int64(from)); err != nil {
-		return fmt.Errorf("only %d items were copied, so call again: %w", c.ItemsCopied, err)
+	c.listOccupants(ctx)
+	err = c.copyItems(ctx, id, int64(from))
+	labels := c.sweepLabels(j.ID)
+	occupied := c.earlier.warning(labels[retryLabel] != "")
+	if err != nil {
+		return fmt.Errorf("only %d items were copied, so call again: %w\n%s", c.ItemsCopied, err, occupied)
+	}
+	if occupied != "" {
+		c.warn("%s", occupied)
+	}
+	if names := labels[staleOutputsLabel]; names != "" {
+		c.warn("Of sweep %s: %s.", j.ID, staleOutputsNote(names))
+	}
+	if len(c.empty) > 0 {
+		c.warn("%d items succeeded, but have no files: %s.", len(c.empty), nameSome(c.empty))
 	}
 	n := j.Tasks
 	if !j.Terminal() {
-		c.warn("%d of %d items had not finished. Wait with get_task, and then repeat this call without a cursor.", n.Total-n.Finished(), n.Total)
+		c.warn("%d of %d items had not finished. Wait with get_task. When they have finished, repeat this call without a cursor.", n.Total-n.Finished(), n.Total)
 	}
 	if left := n.Failed + n.Cancelled; left > 0 {
-		c.warn("%d of %d items did not succeed, and were left out. get_task lists them, and outputs_of also takes an item's task_id.", left, n.Total)
+		c.warn("%d of %d items did not succeed, and were left out. get_task lists them; outputs_of also takes an item's task_id.", left, n.Total)
 	}
 	for _, warning := range j.Warnings {
 		c.warn("%s", warning)
@@ -142,8 +161,13 @@ func (c *collector) copyItems(ctx context.Context, sweep string, from int64) err
 		if err != nil {
 			return err
 		}
-		index := *cmp.Or(t.Index, new(int64))
-		if t.State != "succeeded" || index < from {
+		if t.State != "succeeded" {
+			continue
+		}
+		index := indexOf(t)
+		dir := itemDirectory(index, cmp.Or(t.Line, t.Key))
+		if index < from {
+			delete(c.earlier.names, dir) // an earlier call of this copy has written it
 			continue
 		}
 		tried := c.ItemsCopied + failures
@@ -153,14 +177,20 @@ func (c *collector) copyItems(ctx context.Context, sweep string, from int64) err
 			c.warn("The copy is not complete: repeat this call with cursor %s.", c.NextCursor)
 			break
 		}
-		dir := itemDirectory(index, cmp.Or(t.Line, t.Key))
-		if err := c.copyArchive(ctx, t.Outputs, path.Join(c.Directory, dir)); err != nil {
+		if c.earlier.names[dir] {
+			c.earlier.entered = append(c.earlier.entered, dir)
+		}
+		files, err := c.copyArchive(ctx, t.Outputs, path.Join(c.Directory, dir))
+		if err != nil {
 			failures++
 			c.failed = true
 			c.warn("%s (task %s) is missing or incomplete: %v", dir, t.ID, explain(err))
 			continue
 		}
 		c.ItemsCopied++
+		if files == 0 {
+			c.empty = append(c.empty, dir)
+		}
 	}
 	return nil
 }
@@ -172,14 +202,19 @@ func itemDirectory(index int64, item string) string {
 	return fmt.Sprintf("%04d-%.64s", index, unsafeInName.ReplaceAllString(item, "_"))
 }
 
-func (c *collector) copyArchive(ctx context.Context, stored *client.Blob, dir string) error {
+func (c *collector) copyArchive(ctx context.Context, stored *client.Blob, dir string) (files int, _ error) {
 	if stored == nil {
-		return errors.New("its outputs have expired, or were not stored")
+		return 0, errors.New("its outputs have expired, or were not stored")
 	}
+	return c.unpack(ctx, dir, func() (io.ReadCloser, error) { return c.OpenBlob(ctx, *stored) })
+}
+
+// unpack writes a tar archive into a directory of the workspace, and returns the number of its files.
+func (c *collector) unpack(ctx context.Context, dir string, open func() (io.ReadCloser, error)) (int, error) {
 	var files int
 	var first string
 	err := c.WriteWorkspaceArchive(ctx, c.workspace, dir, func(w io.Writer) error {
-		content, err := c.OpenBlob(ctx, *stored)
+		content, err := open()
 		if err != nil {
 			return err
 		}
@@ -188,13 +223,13 @@ func (c *collector) copyArchive(ctx context.Context, stored *client.Blob, dir st
 		return err
 	})
 	if err != nil {
-		return err
+		return 0, err
 	}
 	c.Written += files
 	if c.FirstFile == "" && files > 0 {
 		c.FirstFile = path.Join(dir, first)
 	}
-	return nil
+	return files, nil
 }
 
 // countFiles reads all of a tar archive, and counts what is not a directory.

@@ -83,7 +83,7 @@ func (c *call) execWorkspace(ctx context.Context, a execArgs) (execReport, error
 	}})
 	if err != nil && context.Cause(ctx) == context.DeadlineExceeded {
 		if r, err = started, nil; r == nil {
-			why := cmp.Or(c.whyQueued(ctx, a.Workspace), "see workspace_list and cluster_status, and try again")
+			why := cmp.Or(c.whyQueued(ctx, a.Workspace), "try again; workspace_list shows its state")
 			err = fmt.Errorf("workspace %s did not start within %v, so the command did not run: %s", a.Workspace, timeout, why)
 		}
 	}

@@ -13,7 +13,7 @@ func (s *Server) addProcessTools() {
 		"until the workspace stops, and plots come back as images.", runsCode}, (*call).runCode)
 	addTool(s, tool{"workspace_start_process", "start-process", "Start a server or a long command in the background of a workspace. " +
 		"Read its output with workspace_get_process.", runsCode}, (*call).startProcess)
-	addTool(s, tool{"workspace_get_process", "attach-process", "Get the state and the last 8 KiB of output of a background process.", reads}, (*call).getProcess)
+	addTool(s, tool{"workspace_get_process", "attach-process", "Get the state and the last 8 KiB of output of a background process. An unread result outlasts a stop.", reads}, (*call).getProcess)
 	addTool(s, tool{"workspace_stop_process", "signal-process", "End a background process and all that it started.", destroys}, (*call).stopProcess)
 	addTool(s, tool{"workspace_preview", "preview-port", "Get a private link with which the user opens a workspace's web server in a browser. " +
 		"It must be opened within 2 minutes.", creates}, (*call).previewPort)
@@ -82,6 +82,9 @@ func (c *call) getProcess(ctx context.Context, a processArgs) (processReport, er
 		if r, ok := c.keptProcess(ctx, a); ok {
 			return r, nil
 		}
+	}
+	if client.IsNotFound(err) || client.IsConflict(err) {
+		err = c.withResultsAtStop(ctx, a.Workspace, err)
 	}
 	c.failed = failedByStop(result)
 	return describeProcess(a.Process, result, output), err

@@ -26,9 +26,10 @@ func (c *call) whyQueued(ctx context.Context, workspace string) string {
 	}
 	why := waiting.ForShape(c.host.State, w.Run.Shape)
 	if !why.Is(client.WaitQuota) || c.host.Pipeline.Check(caller, "list-tasks", pipeline.Resource{}) != nil {
-		return why.Text + ". See cluster_status, and try again"
+		return why.Text + ". Try again later; cluster_status shows the free capacity"
 	}
-	return fmt.Sprintf("%s, which is held by %s. Try again later, or free some of yours with workspace_stop or cancel_task", why.Text, quotaHolders(c.host.State, caller.Namespace))
+	return fmt.Sprintf("%s, which is held by %s. Try again later; workspace_stop frees what a workspace of yours holds; cancel_task ends a task", why.Text,
+		cmp.Or(quotaHolders(c.host.State, caller.Namespace, func(fsm.Holding) bool { return true }), "no running task"))
 }
 
 // defaultTaskTimeout stays within what the caller's namespace allows.
@@ -37,14 +38,35 @@ func (c *call) defaultTaskTimeout(ctx context.Context) time.Duration {
 	return min(cmp.Or(n.Quota.MaxTimeout, defaultTimeout), defaultTimeout)
 }
 
-// quotaHolders names the running workspaces, sweeps and tasks of a namespace, the largest first.
-func quotaHolders(state *fsm.State, namespace string) string {
+// ownHoldersHint names the workspaces that hold quota for which their owner's queued work waits.
+func (c *call) ownHoldersHint(ctx context.Context, owner string, queued *fsm.Shape) []string {
+	caller := requestOf(ctx).Caller
+	mayList := func(action string) bool { return c.host.Pipeline.Check(caller, action, pipeline.Resource{}) == nil }
+	if !mayList("list-workspaces") && !mayList("list-tasks") {
+		return nil
+	}
+	holders := quotaHolders(c.host.State, caller.Namespace, func(h fsm.Holding) bool { return h.Owner == owner && h.Shape.IsWorkspace() })
+	if holders == "" || !waiting.ForShape(c.host.State, queued).Is(client.WaitQuota) {
+		return nil
+	}
+	hint := fmt.Sprintf("It waits for quota, some of which is held by its owner's %s.", holders)
+	if owner == caller.Principal {
+		hint += " workspace_stop frees that and keeps the workspace's files, and queued work has its own copy of them."
+	}
+	return []string{hint}
+}
+
+// quotaHolders names some of the running workspaces, sweeps and tasks of a namespace, the largest first.
+func quotaHolders(state *fsm.State, namespace string, include func(fsm.Holding) bool) string {
 	workspaces := map[fsm.TaskID]string{}
 	for w := range fsm.Workspaces.Scan(state, namespace+"/", "") {
 		workspaces[w.Task] = w.Name
 	}
 	held := map[string]fsm.Resources{}
 	for _, h := range state.HoldingsIn(fsm.ShapeNamespace(namespace)) {
+		if !include(h) {
+			continue
+		}
 		name := "task " + h.Task.String()
 		if job := h.Shape.Step.Job; job != 0 {
 			name = "sweep " + job.String()
@@ -63,7 +85,7 @@ func quotaHolders(state *fsm.State, namespace string) string {
 	if more := len(names) - len(parts); more > 0 {
 		parts = append(parts, fmt.Sprintf("and %d more", more))
 	}
-	return cmp.Or(strings.Join(parts, ", "), "no running task")
+	return strings.Join(parts, ", ")
 }
 
 // explainUnstarted replaces the error of a command whose new workspace never got a node.

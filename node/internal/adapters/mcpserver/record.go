@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -204,15 +203,10 @@ func (c *call) cancelCommand(ctx context.Context, t *client.Task) error {
 	return err
 }
 
-var errFilesInWorkspace = errors.New("this command ran in a workspace, which has its files until it is deleted: get_task names it, for workspace_read_file")
-
-// readCommandOutput is readOutput for a record.
+// readCommandOutput is readOutput for the streams of a record.
 func (c *call) readCommandOutput(a outputArgs, command commandRecord) (page, error) {
-	if a.File != "" {
-		return page{}, errFilesInWorkspace
-	}
 	if command.Pending() {
-		return page{Notice: "this command runs in a workspace: get_task names it, and workspace_get_process has its output so far"}, nil
+		return page{Notice: "this command runs in a workspace: get_task names it; workspace_get_process has its output so far"}, nil
 	}
 	if a.Stream == "stderr" {
 		return page{Notice: "this command's stderr is part of its stdout"}, nil

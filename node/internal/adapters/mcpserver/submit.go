@@ -17,10 +17,14 @@ import (
 
 type submitTaskArgs struct {
 	submitArgs
-	From        string   `json:"from,omitempty" jsonschema:"Like template, for a workspace's current files, except /tmp"`
-	Items       []string `json:"items,omitempty" jsonschema:"Run the command once for each, in $HOLDFAST_ARRAY_LINE; up to 1000"`
-	WaitSeconds int      `json:"wait_seconds,omitempty" jsonschema:"Wait for the items; at most 50"`
+	From         string   `json:"from,omitempty" jsonschema:"Like template, for a workspace's current files, except /tmp"`
+	Items        []string `json:"items,omitempty" jsonschema:"Run the command once for each, in $HOLDFAST_ARRAY_LINE; up to 1000"`
+	RetryOf      string   `json:"retry_of,omitempty" jsonschema:"Instead of items: a finished sweep, whose unsuccessful items run under their old indexes. Repeat the other arguments"`
+	FreshOutputs bool     `json:"fresh_outputs,omitempty" jsonschema:"Start without the files that from or template has in outputs; directories stay"`
+	WaitSeconds  int      `json:"wait_seconds,omitempty" jsonschema:"Wait for the items; at most 50"`
 }
+
+func (a submitTaskArgs) isSweep() bool { return a.Items != nil || a.RetryOf != "" }
 
 // progressReport is the result of get_task.
 type progressReport struct {
@@ -44,9 +48,7 @@ func (c *call) taskSpec(ctx context.Context, a submitArgs, p plan) (client.TaskS
 	spec.NoEntrypoint = spec.Image != ""
 	spec.Name, spec.Command = a.Name, a.Command
 	spec.Timeouts.Run = client.Duration(cmp.Or(seconds(a.TimeoutSeconds), c.defaultTaskTimeout(ctx)))
-	for _, name := range a.Outputs {
-		spec.Outputs = append(spec.Outputs, relative(name))
-	}
+	spec.Outputs = append(spec.Outputs, relativeAll(a.Outputs)...)
 	if len(a.Stdin) <= maxInlineStdin {
 		spec.Stdin = a.Stdin
 		return spec, nil
@@ -96,7 +98,7 @@ func (c *call) saveNow(ctx context.Context, name string) (digest, notice string,
 
 // failForRollback applies a workspace's OnLoss to a sweep that would start from its files. Items never have its processes.
 func (c *call) failForRollback(ctx context.Context, a submitTaskArgs) error {
-	if a.Items == nil { // a single task gets the workspace's notice instead
+	if !a.isSweep() { // a single task gets the workspace's notice instead
 		return nil
 	}
 	name, caller := a.From, requestOf(ctx).Caller
@@ -115,7 +117,8 @@ func (c *call) failForRollback(ctx context.Context, a submitTaskArgs) error {
 }
 
 func (c *call) submitTask(ctx context.Context, a submitTaskArgs) (submitReport, error) {
-	if err := checkItems(a.Items); err != nil {
+	retried, err := c.retriedItems(ctx, a)
+	if err != nil {
 		return submitReport{}, err
 	}
 	p, err := c.planTask(ctx, a)
@@ -126,13 +129,17 @@ func (c *call) submitTask(ctx context.Context, a submitTaskArgs) (submitReport, 
 	if err != nil {
 		return submitReport{}, err
 	}
-	var r submitReport
-	if a.Items == nil {
-		r, err = c.submitOne(ctx, spec, a.WaitSeconds)
-	} else {
-		r, err = c.submitSweep(ctx, spec, a)
+	outputsNote, err := c.prepareOutputs(ctx, p, &spec, a.FreshOutputs)
+	if err != nil {
+		return submitReport{}, err
 	}
-	r.Message = workcopy.JoinNotices(toolTerms.Replace(p.notice), r.Message)
+	var r submitReport
+	if a.isSweep() {
+		r, err = c.submitSweep(ctx, spec, a, retried)
+	} else {
+		r, err = c.submitOne(ctx, spec, a.WaitSeconds)
+	}
+	r.Message = workcopy.JoinNotices(toolTerms.Replace(p.notice), outputsNote, r.Message)
 	return r, err
 }
 
@@ -145,14 +152,23 @@ func (c *call) submitOne(ctx context.Context, spec client.TaskSpec, waitSeconds 
 		latest, _ := c.await(ctx, t.ID, seconds(waitSeconds)) // an error would hide the ID
 		t = cmp.Or(latest, t)
 	}
-	return submitReport{taskSummary: summarize(t), Message: workcopy.JoinNotices(omittedVolumeNotes(spec.Labels)...)}, nil
+	return submitReport{taskSummary: summarize(t), Message: workcopy.JoinNotices(labelNotes(spec.Labels)...)}, nil
 }
 
-func (c *call) submitSweep(ctx context.Context, spec client.TaskSpec, a submitTaskArgs) (submitReport, error) {
+func (c *call) submitSweep(ctx context.Context, spec client.TaskSpec, a submitTaskArgs, retried []indexedItem) (submitReport, error) {
 	if err := checkSweepVolumes(spec.Volumes); err != nil {
 		return submitReport{}, err
 	}
-	j, err := c.SubmitJob(jobs.AsSweep(ctx), client.JobSpec{Name: a.Name, Steps: []client.StepSpec{{TaskSpec: spec, Lines: a.Items}}}, c.once...)
+	step := client.StepSpec{TaskSpec: spec}
+	if a.RetryOf == "" {
+		step.Lines = a.Items
+	} else {
+		setLabel(&step.TaskSpec, retryLabel, a.RetryOf)
+		if err := c.setRetriedItems(ctx, &step, retried); err != nil {
+			return submitReport{}, err
+		}
+	}
+	j, err := c.SubmitJob(jobs.AsSweep(ctx), client.JobSpec{Name: a.Name, Steps: []client.StepSpec{step}}, c.once...)
 	if err != nil {
 		return submitReport{}, err
 	}

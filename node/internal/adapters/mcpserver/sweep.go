@@ -1,6 +1,7 @@
 package mcpserver
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -44,7 +45,16 @@ type itemReport struct {
 	OutputEnd string `json:"output_end,omitempty" jsonschema:"The end of stdout, if output is cut"`
 	Stderr    string `json:"stderr,omitempty" jsonschema:"Its end"`
 	Truncated bool   `json:"truncated,omitempty"`
+	itemPlace
 }
+
+// itemPlace identifies an item whose text does not. It takes nothing of summaryBytes.
+type itemPlace struct {
+	Index         *int64 `json:"index,omitempty"`
+	ItemTruncated bool   `json:"item_truncated,omitempty"`
+}
+
+func indexOf(t client.JobTask) int64 { return *cmp.Or(t.Index, new(int64)) }
 
 func isSweep(id string) bool {
 	_, err := fsm.ParseJobID(id)
@@ -121,11 +131,15 @@ func (c *call) reportSweep(ctx context.Context, j *client.Job, cursor string) (r
 	r.taskSummary = summarizeSweep(j)
 	n := j.Tasks
 	r.Counts = map[string]int{"queued": n.Pending, "running": n.Running, "succeeded": n.Succeeded, "failed": n.Failed, "cancelled": n.Cancelled}
-	notes := append(c.volumeNotes(ctx, j.ID), j.Warnings...)
+	job := c.findJob(j.ID)
+	notes := append(c.sweepNotes(ctx, &job), j.Warnings...)
 	for _, step := range j.Steps {
 		if step.WaitingFor != nil && n.Running == 0 {
 			notes = append(notes, step.WaitingFor.String())
 		}
+	}
+	if n.Pending > 0 && len(job.Plan.Steps) == 1 {
+		r.Hints = c.ownHoldersHint(ctx, j.Owner, &job.Plan.Steps[0].Template().Shape)
 	}
 	r.Message, _ = firstBytes(toolTerms.Replace(strings.Join(notes, "; ")), maxItemOutputBytes)
 
@@ -138,7 +152,7 @@ func (c *call) reportSweep(ctx context.Context, j *client.Job, cursor string) (r
 	page := itemPage{skip: int(skip), outputBytes: min(max(outputsBytes/max(n.Total, 1), minItemOutputBytes), maxItemOutputBytes)}
 	for _, filter := range filters {
 		if err := c.addItems(ctx, &page, j.ID, filter); err != nil {
-			r.hint("The list of items is incomplete, so call get_task again: %v", explain(err))
+			r.hint("The list of items is incomplete: %v. Call get_task again.", explain(err))
 			break
 		}
 	}
@@ -147,6 +161,12 @@ func (c *call) reportSweep(ctx context.Context, j *client.Job, cursor string) (r
 	hasOutputs := slices.ContainsFunc(j.Steps, func(s client.JobStep) bool { return s.HasOutputs })
 	if hasOutputs && j.Terminal() && n.Succeeded > 0 {
 		r.hint("To copy the items' files into a workspace, call workspace_write_files with outputs_of %s.", j.ID)
+		if first := c.sweepLabels(j.ID)[retryLabel]; first != "" {
+			r.hint("To fill the gaps of sweep %s, copy both into the same directory.", first)
+		}
+	}
+	if j.Terminal() && n.Succeeded < n.Total && isRetryable(&job) {
+		r.hint("To run only the %d unsuccessful items again under their indexes, repeat submit_task with retry_of %s instead of items.", n.Total-n.Succeeded, j.ID)
 	}
 	if page.full && j.Terminal() {
 		r.NextCursor = strconv.Itoa(int(skip) + len(page.items))
@@ -168,7 +188,9 @@ type itemPage struct {
 }
 
 func (p *itemPage) add(item itemReport) {
-	p.bytes += len(resultText(item))
+	counted := item
+	counted.itemPlace = itemPlace{}
+	p.bytes += len(resultText(counted))
 	p.full = p.bytes > summaryBytes && len(p.items) > 0
 	if !p.full {
 		p.items = append(p.items, item)
@@ -202,7 +224,8 @@ func (c *call) addItems(ctx context.Context, p *itemPage, job string, filter cli
 
 func describeItem(t client.JobTask, outputBytes int) itemReport {
 	item := itemReport{TaskID: t.ID}
-	item.Item, _ = firstBytes(t.Line, maxItemTextBytes)
+	item.Index = t.Index
+	item.Item, item.ItemTruncated = firstBytes(t.Line, maxItemTextBytes)
 	item.Message, _ = firstBytes(toolTerms.Replace(t.Message), maxItemTextBytes)
 	switch {
 	case t.State == "succeeded" && t.Stdout == nil: // it is long, or no text

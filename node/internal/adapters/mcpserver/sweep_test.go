@@ -90,3 +90,30 @@ func TestCommandWithoutQuotaSaysWhatHoldsIt(t *testing.T) {
 		t.Errorf("a workspace that has started gets %v", err)
 	}
 }
+
+func TestIndexesPushNoItemOffAPage(t *testing.T) {
+	count := func(place itemPlace) int {
+		var page itemPage
+		for !page.full {
+			page.add(itemReport{Item: "an item", TaskID: "t1", itemPlace: place})
+		}
+		return len(page.items)
+	}
+	if with, without := count(itemPlace{new(int64(1000)), true}), count(itemPlace{}); with != without {
+		t.Errorf("a page has %d items instead of %d", with, without)
+	}
+}
+
+func TestGatherNamesTenOccupants(t *testing.T) {
+	o := occupants{names: map[string]bool{}}
+	if got := o.warning(false); got != "" {
+		t.Errorf("an empty directory gets %q", got)
+	}
+	for i := range int64(12) {
+		o.names[itemDirectory(i+1, "a")] = true
+		o.entered = append(o.entered, itemDirectory(i+1, "a"))
+	}
+	if got := o.warning(true); !strings.Contains(got, "wrote into 12 of them") || !strings.Contains(got, "0010-a and 2 more") {
+		t.Errorf("got %q", got)
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/problem"
+	"holdfast/node/internal/work/jobs"
 	"holdfast/node/internal/work/sessions"
 )
 
@@ -30,7 +31,8 @@ func (s *Server) addTaskTools() {
 		`On a template's files it waits up to a minute for quota, and then fails, saying that nothing ran and what holds the quota.`, runsCode}, (*call).runCommand)
 	addTool(s, tool{"submit_task", "submit-task", "Start a command as run_command does, but return its task_id at once. " +
 		"Then call get_task. For many similar commands, prepare a workspace, and give it in from with a list of items: they run across the cluster, each on a copy of its files. " +
-		"Items beyond the quota queue behind your other work. To collect their files, name them in outputs, and afterwards call workspace_write_files with outputs_of.", runsCode}, (*call).submitTask)
+		"Items beyond the quota queue behind your other work. To collect their files, name them in outputs, and afterwards call workspace_write_files with outputs_of. " +
+		"After a trial in the workspace, set fresh_outputs, or every item returns the trial's files too. Repair failed items with retry_of.", runsCode}, (*call).submitTask)
 	addTool(s, tool{"get_task", "get-task", "Get a task's state and, once it has finished, its exit code and the start of its output. " +
 		"Set wait_seconds instead of calling repeatedly.", reads}, (*call).getTask)
 	addTool(s, tool{"list_tasks", "list-tasks", "List tasks, newest first.", reads}, (*call).listTasks)
@@ -74,15 +76,16 @@ type taskSummary struct {
 
 type taskReport struct {
 	taskSummary
-	Message     string   `json:"message,omitempty" jsonschema:"Why it is queued, or what went wrong"`
-	Stdout      string   `json:"stdout"`
-	Stderr      string   `json:"stderr"`
-	Truncated   bool     `json:"truncated,omitempty" jsonschema:"stdout or stderr is incomplete"`
-	Tail        string   `json:"tail,omitempty" jsonschema:"The end of the output, if truncated"`
-	WallSeconds float64  `json:"wall_seconds,omitempty"`
-	Workspace   string   `json:"workspace,omitempty" jsonschema:"With a template's files there is no task_id. This workspace has the outputs, or the command that continues"`
-	Process     string   `json:"process,omitempty" jsonschema:"For workspace_get_process, if the command continues in a workspace"`
-	Hints       []string `json:"hints,omitempty" jsonschema:"What to do next"`
+	Message      string   `json:"message,omitempty" jsonschema:"Why it is queued, or what went wrong"`
+	Stdout       string   `json:"stdout"`
+	Stderr       string   `json:"stderr"`
+	Truncated    bool     `json:"truncated,omitempty" jsonschema:"stdout or stderr is incomplete"`
+	Tail         string   `json:"tail,omitempty" jsonschema:"The end of the output, if truncated"`
+	WallSeconds  float64  `json:"wall_seconds,omitempty"`
+	ListedTaskID string   `json:"listed_task_id,omitempty" jsonschema:"With a template's files task_id is empty: use this as one"`
+	Workspace    string   `json:"workspace,omitempty" jsonschema:"With a template's files, it has the outputs, or the command that continues"`
+	Process      string   `json:"process,omitempty" jsonschema:"For workspace_get_process, if the command continues in a workspace"`
+	Hints        []string `json:"hints,omitempty" jsonschema:"What to do next"`
 }
 
 func summarize(t *client.Task) taskSummary {
@@ -101,7 +104,7 @@ func (r *taskReport) hint(format string, args ...any) {
 func (c *call) report(ctx context.Context, t *client.Task) taskReport {
 	r := taskReport{taskSummary: summarize(t), Message: t.Waiting}
 	if !t.Terminal() {
-		r.hint("The task continues. Call get_task with wait_seconds for its result, or read_output for its output so far.")
+		r.hint("The task continues. Call get_task with wait_seconds for its result. read_output has its output so far.")
 	}
 	if !t.Terminal() || t.Result == nil {
 		return r
@@ -239,7 +242,12 @@ func (c *call) getTask(ctx context.Context, a getArgs) (progressReport, error) {
 	}
 	r := c.report(ctx, t)
 	if t.Spec != nil {
-		r.Hints = append(r.Hints, omittedVolumeNotes(t.Spec.Labels)...)
+		r.Hints = append(r.Hints, labelNotes(t.Spec.Labels)...)
+	}
+	if id, _ := fsm.ParseTaskID(t.ID); t.State == "queued" && t.Workspace == "" {
+		if view, kept := c.host.State.Task(id); kept {
+			r.Hints = append(r.Hints, c.ownHoldersHint(ctx, view.Owner, view.Shape)...)
+		}
 	}
 	if t.Workspace != "" {
 		r.hint("This is the state of workspace %s, not of a command in it.", t.Workspace)
@@ -302,6 +310,7 @@ type taskRow struct {
 	Sweep     string `json:"sweep,omitempty"`
 	Item      string `json:"item,omitempty"`
 	Workspace string `json:"workspace,omitempty"`
+	itemPlace
 }
 
 type taskList struct {
@@ -322,10 +331,30 @@ func (c *call) listTasks(ctx context.Context, a listArgs) (taskList, error) {
 			return taskList{}, err
 		}
 		row := taskRow{taskSummary: summary, Sweep: t.Job, Workspace: t.Workspace}
-		row.Item, _ = firstBytes(t.ArrayLine, maxItemTextBytes)
+		row.Index = t.ArrayIndex
+		row.Item, row.ItemTruncated = firstBytes(t.ArrayLine, maxItemTextBytes)
+		row.ItemTruncated = row.ItemTruncated || c.lineIsOmitted(ctx, &t)
 		list.Tasks = append(list.Tasks, row)
 	}
 	return list, nil
+}
+
+// lineIsOmitted reports whether a list has left out a task's item, as it does with a long one.
+func (c *call) lineIsOmitted(ctx context.Context, t *client.Task) bool {
+	if t.ArrayIndex == nil || t.ArrayLine != "" {
+		return false
+	}
+	job := c.findJob(t.Job)
+	if !isRetryable(&job) {
+		return false
+	}
+	step := &job.Plan.Steps[0]
+	for position := range step.Size() {
+		if step.Index(position) == *t.ArrayIndex {
+			return jobs.VisibleLine(ctx, c.host, requestOf(ctx).Caller, &job, 0, position) != ""
+		}
+	}
+	return false
 }
 
 type outputArgs struct {
@@ -345,6 +374,9 @@ func (c *call) readOutput(ctx context.Context, a outputArgs) (page, error) {
 	command, err := c.findCommand(ctx, a.TaskID)
 	if err != nil {
 		return page{}, err
+	}
+	if command.exists() && a.File != "" {
+		return c.readCommandFile(ctx, a, command)
 	}
 	if command.readable {
 		c.noteRead(ctx, command)

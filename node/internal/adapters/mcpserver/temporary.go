@@ -28,7 +28,7 @@ const (
 	atomicInputBytes = 4 << 10   // PIPE_BUF: this much arrives whole or not at all
 )
 
-const holdsQuota = "Processes that the command leaves behind keep the workspace running, and it takes quota until they end or you call workspace_delete."
+const holdsQuota = "Processes that the command leaves behind keep the workspace running, and it takes quota until they end. workspace_delete ends them."
 
 func (p plan) needsWorkspace() bool { return p.From != "" || p.FromSave != "" || p.Spec.WorkDir != "" }
 
@@ -46,7 +46,10 @@ func (c *call) runInWorkspace(ctx context.Context, a runArgs, p plan) (taskRepor
 	p.IdleTimeout = client.Duration(timeout + resultLife)
 	p.TTL = new(p.IdleTimeout)
 	p.OnDeadline = "delete"
-	if _, err := c.CreateWorkspace(sessions.WithOptions(ctx, sessions.Options{OneCommand: true}), p.WorkspaceRequest, c.once...); err != nil {
+	outputs := relativeAll(a.Outputs)
+	labelled := labelOutputs(&p, outputs)
+	created, err := c.CreateWorkspace(sessions.WithOptions(ctx, sessions.Options{OneCommand: true}), p.WorkspaceRequest, c.once...)
+	if err != nil {
 		return taskReport{}, err
 	}
 	process, err := c.startCommand(ctx, a.commandArgs, p, timeout)
@@ -59,6 +62,11 @@ func (c *call) runInWorkspace(ctx context.Context, a runArgs, p plan) (taskRepor
 	r.Name = a.Name
 	c.failed = r.State == "failed" || r.State == "cancelled"
 	w, exists := c.host.State.Workspace(request.Caller.Namespace + "/" + p.Name)
+	// task_id stays empty, because clients tell by that where the command has run.
+	r.ListedTaskID = created.Task
+	if w.State.CommandTask != 0 {
+		r.ListedTaskID = w.State.CommandTask.String()
+	}
 	// A deletion would cancel a command whose result is not recorded yet.
 	hasMore := exists && (r.State == "running" || len(a.Outputs) > 0 || w.Command.Pending())
 	if !hasMore || ctx.Err() != nil {
@@ -66,7 +74,11 @@ func (c *call) runInWorkspace(ctx context.Context, a runArgs, p plan) (taskRepor
 		return r, ctx.Err()
 	}
 	r.Workspace, r.Process = p.Name, process.ID
-	r.hint("Read its files with workspace_read_file, and then call workspace_delete. Otherwise the workspace is deleted after %v.", timeout+resultLife)
+	if labelled && len(outputs) > 0 && w.State.CommandTask != 0 {
+		r.hint("Its task_id for read_output and outputs_of is %s.", r.ListedTaskID)
+	}
+	r.Hints = append(r.Hints, c.outputHints(ctx, p, w, outputs)...)
+	r.hint("Read its files with workspace_read_file. When you are done, call workspace_delete. The workspace is deleted after %v at the latest.", timeout+resultLife)
 	r.hint(holdsQuota)
 	return r, nil
 }
@@ -207,7 +219,7 @@ func execResult(kept *fsm.CommandResult) *client.ExecResult {
 	return &client.ExecResult{ExitCode: int(kept.ExitCode), Reason: kept.Reason, Message: kept.Message}
 }
 
-// keptProcess describes a workspace's command without starting the workspace, if that has ended.
+// keptProcess describes a process without starting its workspace, if the state has its result.
 func (c *call) keptProcess(ctx context.Context, a processArgs) (processReport, bool) {
 	if c.host.Barrier(ctx) != nil {
 		return processReport{}, false // the attempt to attach says why
@@ -217,6 +229,9 @@ func (c *call) keptProcess(ctx context.Context, a processArgs) (processReport, b
 	}
 	kept := c.keptResult(ctx, a.Workspace)
 	if kept == nil || kept.Process != a.Process {
+		kept = c.resultAtStop(ctx, a)
+	}
+	if kept == nil {
 		return processReport{}, false
 	}
 	result := execResult(kept)

@@ -25,7 +25,7 @@ const (
 func checkSweepVolumes(mounts []client.VolumeMount) error {
 	for _, v := range mounts {
 		if v.Mode == client.VolumeReadWrite {
-			return fmt.Errorf("nothing was run, because volume %s is rw, which allows one writer at a time: give %[1]s:%s:ro in volumes, %s", v.Name, v.Target, collectAdvice)
+			return fmt.Errorf("nothing was run, because volume %s is rw, which allows one writer at a time: give %[1]s:%s:ro in volumes; %s", v.Name, v.Target, collectAdvice)
 		}
 	}
 	return nil
@@ -33,11 +33,15 @@ func checkSweepVolumes(mounts []client.VolumeMount) error {
 
 func labelOmittedVolumes(spec *client.TaskSpec, names []string) {
 	for _, name := range names {
-		if spec.Labels == nil {
-			spec.Labels = map[string]string{}
-		}
-		spec.Labels[omittedVolumeLabel+name] = "true"
+		setLabel(spec, omittedVolumeLabel+name, "true")
 	}
+}
+
+func setLabel(spec *client.TaskSpec, key, value string) {
+	if spec.Labels == nil {
+		spec.Labels = map[string]string{}
+	}
+	spec.Labels[key] = value
 }
 
 func omittedVolumeNotes(labels map[string]string) (notes []string) {
@@ -50,16 +54,14 @@ func omittedVolumeNotes(labels map[string]string) (notes []string) {
 	return notes
 }
 
-// volumeNotes says which volumes a sweep's items lacked, and where they have replaced each other's files.
-func (c *call) volumeNotes(ctx context.Context, sweep string) (notes []string) {
-	id, _ := fsm.ParseJobID(sweep) // the API has returned it
-	job, _ := fsm.Jobs.Get(c.host.State, id.Key())
+// sweepNotes has the labelNotes of a sweep, and says where its items have replaced each other's files.
+func (c *call) sweepNotes(ctx context.Context, job *fsm.Job) (notes []string) {
 	for i := range job.Plan.Steps {
 		shape := job.Plan.Steps[i].Template().Shape
-		notes = append(notes, omittedVolumeNotes(display.Labels(shape.Labels))...)
+		notes = append(notes, labelNotes(display.Labels(shape.Labels))...)
 		hasCache := slices.ContainsFunc(shape.Volumes, func(v fsm.VolumeMount) bool { return v.Mode == fsm.VolumeCache })
 		if hasCache && job.Plan.Steps[i].Size() <= maxItems { // a larger job is no sweep
-			notes = append(notes, c.cacheNotes(ctx, fsm.StepRef{Job: id, Step: i})...)
+			notes = append(notes, c.cacheNotes(ctx, fsm.StepRef{Job: job.ID, Step: i})...)
 		}
 	}
 	return notes

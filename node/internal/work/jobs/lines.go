@@ -63,6 +63,11 @@ func Line(ctx context.Context, h *feature.Host, namespace string, step *fsm.Step
 	return line
 }
 
+// ReadLine is Line for a caller that must tell an empty line from a missing one.
+func ReadLine(ctx context.Context, h *feature.Host, namespace string, step *fsm.StepPlan, position int) (string, error) {
+	return readLine(ctx, h, namespace, step.Lines, position)
+}
+
 func readLine(ctx context.Context, h *feature.Host, namespace, digest string, position int) (string, error) {
 	return Feature.Of(h).get(namespace+"/"+digest, position, func(offset int64) (io.Reader, error) {
 		return blobs.Feature.Of(h).Open(ctx, namespace, digest, offset)

@@ -1,0 +1,134 @@
+package mcpserver
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/framework/pipeline"
+	"holdfast/node/internal/framework/problem"
+	"holdfast/node/internal/lib/display"
+	"holdfast/node/internal/storage/blobs"
+	"holdfast/node/internal/work/jobs"
+)
+
+// This file makes a new sweep of the items that did not succeed in another, under their indexes there.
+
+// retryLabel has the ID of the sweep that one repairs.
+const retryLabel = "holdfast.retry-of"
+
+type indexedItem struct {
+	index int64
+	text  string
+}
+
+// sweepLabels returns those of a sweep that the API has returned.
+func (c *call) sweepLabels(sweep string) map[string]string {
+	job := c.findJob(sweep)
+	if len(job.Plan.Steps) != 1 {
+		return nil
+	}
+	return display.Labels(job.Plan.Steps[0].Template().Shape.Labels)
+}
+
+// isRetryable reports whether a job's items are no more than their texts and indexes.
+func isRetryable(job *fsm.Job) bool {
+	if len(job.Plan.Steps) != 1 {
+		return false
+	}
+	step := &job.Plan.Steps[0]
+	return step.Lines != "" && step.Size() <= maxItems && !step.HasKeys() && step.Template().Items == nil
+}
+
+func (c *call) findJob(sweep string) fsm.Job {
+	id, _ := fsm.ParseJobID(sweep) // the API has returned it
+	job, _ := fsm.Jobs.Get(c.host.State, id.Key())
+	return job
+}
+
+// unsuccessfulItems includes those that never got a task. It needs the rights that a summary does.
+func (c *call) unsuccessfulItems(ctx context.Context, sweep string) ([]indexedItem, error) {
+	if !isSweep(sweep) {
+		return nil, fmt.Errorf("retry_of is %.40q, but must be the task_id of a sweep, such as j12", sweep)
+	}
+	j, err := c.Job(ctx, sweep)
+	if err != nil {
+		return nil, err
+	}
+	job, caller := c.findJob(j.ID), requestOf(ctx).Caller
+	switch {
+	case !isRetryable(&job):
+		return nil, fmt.Errorf("job %s is no sweep, so it cannot be in retry_of: give items", j.ID)
+	case !jobs.SeesTasks(c.host, caller, &job):
+		return nil, fmt.Errorf("you may not see the items of sweep %s", j.ID)
+	case !j.Terminal():
+		return nil, fmt.Errorf("nothing was run, because sweep %s has not finished: wait for it with get_task; cancel_task ends it", j.ID)
+	case j.Tasks.Succeeded == j.Tasks.Total:
+		return nil, fmt.Errorf("nothing was run, because every item of sweep %s has succeeded", j.ID)
+	}
+	succeeded := map[int64]bool{}
+	for t, err := range c.FindJobTasks(ctx, j.ID, client.JobTaskFilter{States: []string{"succeeded"}}) {
+		if err != nil {
+			return nil, err
+		}
+		succeeded[indexOf(t)] = true
+	}
+	var items []indexedItem
+	step := &job.Plan.Steps[0]
+	for position := range step.Size() {
+		index := step.Index(position)
+		if succeeded[index] {
+			continue
+		}
+		text, err := jobs.ReadLine(ctx, c.host, job.Plan.Namespace, step, position)
+		if err != nil {
+			return nil, fmt.Errorf("nothing was run, because the items of sweep %s cannot be read: %w", j.ID, &problem.From(err).Problem)
+		}
+		items = append(items, indexedItem{index, text})
+	}
+	return items, nil
+}
+
+// setRetriedItems gives a step its items. It stores them as a submission stores its lines, so that
+// the caller needs no right to upload.
+func (c *call) setRetriedItems(ctx context.Context, step *client.StepSpec, items []indexedItem) error {
+	caller := requestOf(ctx).Caller
+	if err := c.host.Pipeline.Authorize(caller, "submit-job", pipeline.Resource{}); err != nil {
+		return err
+	}
+	stored, err := blobs.Feature.Of(c.host).Put(ctx, caller.Namespace, func(w io.Writer) error {
+		lines := json.NewEncoder(w)
+		for _, item := range items {
+			if err := lines.Encode(client.Item{Line: item.text}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return &problem.From(err).Problem
+	}
+	indexes := make([]string, len(items))
+	for i, item := range items {
+		indexes[i] = strconv.FormatInt(item.index, 10)
+	}
+	step.Array, step.ItemsBlob = strings.Join(indexes, ","), stored.Digest
+	return nil
+}
+
+// retriedItems returns nil for a call without retry_of.
+func (c *call) retriedItems(ctx context.Context, a submitTaskArgs) ([]indexedItem, error) {
+	switch {
+	case a.RetryOf == "":
+		return nil, checkItems(a.Items)
+	case len(a.Items) > 0:
+		return nil, errors.New("give either items or retry_of")
+	}
+	return c.unsuccessfulItems(ctx, a.RetryOf)
+}
