@@ -16,7 +16,7 @@ func (s *Routes) registerRecords(server *core.Server) {
 	core.Register(server, core.Operation{
 		ID: "list-job-records", Access: core.ForViewer, Namespaced: true, Method: http.MethodGet, Path: "/v1/job-records", Tag: "jobs",
 		Summary: "List jobs of one step with their specs and the state of every element", Problems: jobReadProblems,
-		Description: "Leaves out the jobs for which the caller lacks get-task. With id, it counts as a follow-up.",
+		Description: "Leaves out the jobs for which the caller lacks get-task, or refuses instead if the caller lacks it even for their own. With id, it counts as a follow-up.",
 		FollowsUp:   func(c *core.Call) bool { return c.R.URL.Query().Get("id") != "" },
 	}, s.listRecords)
 }

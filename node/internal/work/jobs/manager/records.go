@@ -71,7 +71,13 @@ func (m *Manager) Records(ctx context.Context, c *pipeline.Caller, q RecordQuery
 		}
 		spec := j.Plan.Steps[0].Template()
 		hasLabel := slices.ContainsFunc(spec.Shape.Labels, func(l fsm.Label) bool { return l.Key == q.Label })
-		if q.Label != "" && !hasLabel || !jobs.SeesTasks(m.Host, c, &j) {
+		if q.Label != "" && !hasLabel {
+			continue
+		}
+		if !jobs.SeesTasks(m.Host, c, &j) {
+			if err := m.checkSeesOwnTasks(c); err != nil {
+				return list, err
+			}
 			continue
 		}
 		if j.ID != first {
@@ -104,6 +110,15 @@ func (m *Manager) Records(ctx context.Context, c *pipeline.Caller, q RecordQuery
 		}
 	}
 	return list, nil
+}
+
+// checkSeesOwnTasks refuses a caller to whom every job is hidden, since they would take the empty list for jobs that have ended.
+func (m *Manager) checkSeesOwnTasks(c *pipeline.Caller) error {
+	err := m.Host.Pipeline.Check(c, "get-task", pipeline.Resource{Kind: "task", Owner: c.Principal, Namespace: c.Namespace})
+	if err != nil {
+		return pipeline.Errorf(client.CodeForbidden, "listing these jobs needs get-task, which the scope tasks:read includes: %v", err)
+	}
+	return nil
 }
 
 func parseRecordCursor(cursor string) (first fsm.JobID, from int, err error) {

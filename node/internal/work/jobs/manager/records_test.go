@@ -3,6 +3,7 @@ package manager
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -84,5 +85,21 @@ func TestRecordsContinueALargeArray(t *testing.T) {
 		if want := []string{got[0], fmt.Sprintf("j2 pending %d-300000 cancelled ", split+1), "j1 pending 0 cancelled "}; !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestRecordsAreRefusedRatherThanAllHidden(t *testing.T) {
+	r := newRig(t)
+	scoped := r.signIn(t, "ann")
+	scoped.Scopes = []string{"list-job-records", "submit-task"}
+	if page, err := r.Records(t.Context(), scoped, RecordQuery{}); err != nil || len(page.Records) > 0 {
+		t.Errorf("the empty queue is %+v, %v", page, err)
+	}
+	r.submit(t, step("a", func(*client.StepSpec) {}))
+	if page, err := r.Records(t.Context(), scoped, RecordQuery{}); err == nil || !strings.Contains(err.Error(), "get-task") {
+		t.Errorf("without get-task, the queue is %+v, %v", page, err)
+	}
+	if page, err := r.Records(t.Context(), r.signIn(t, "bob"), RecordQuery{}); err != nil || len(page.Records) > 0 {
+		t.Errorf("a colleague sees %+v, %v", page, err)
 	}
 }
