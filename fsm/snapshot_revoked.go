@@ -1,8 +1,10 @@
 package fsm
 
+import "slices"
+
 // RestoreOptions changes what a restore brings back.
 type RestoreOptions struct {
-	// KeepRevoked leaves out the users, tokens and role bindings that the cluster has ended.
+	// KeepRevoked leaves out the users, tokens, roles, role bindings and admitting settings that the cluster has ended.
 	KeepRevoked bool
 	// KeepEnded keeps the cluster's results of the tasks and jobs that have ended since. See progress.
 	KeepEnded bool
@@ -41,10 +43,39 @@ func (m *machine) dropEndedAccess(own View, unknownHistory bool) []RestoreChange
 			Bindings.Delete(m, b.key())
 		}
 	}
+	for r := range CustomRoles.Scan(before, "", "") {
+		if _, present := CustomRoles.Get(own, r.Name); !present && !unknownHistory {
+			CustomRoles.Delete(m, r.Name)
+		}
+	}
+	for _, name := range admittingSettings {
+		_, present := SettingValues.Get(own, name)
+		if !present && (!unknownHistory || wasSet(own, name)) {
+			SettingValues.Delete(m, name)
+		}
+	}
 	secretTotals.store(m, nil) // as in separateNamesakes
 	var dropped restorePreview
-	for _, section := range []uint8{Users.Section, tokens.Section, Bindings.Section} {
+	for _, section := range []uint8{Users.Section, tokens.Section, Bindings.Section, CustomRoles.Section, SettingValues.Section} {
 		dropped.compareTable(section, before, m.tables)
 	}
 	return dropped
+}
+
+// admittingSettings let in people, pages or addresses that are kept out while they are unset.
+var admittingSettings = []string{
+	"http.cors_origins", "http.trusted_proxies", "login.passkey_origins", "login.providers", "previews.domain", "previews.embed_origins",
+}
+
+// SettingAdmits reports whether RestoreOptions.KeepRevoked leaves a setting out once it has been unset.
+func SettingAdmits(name string) bool { return slices.Contains(admittingSettings, name) }
+
+// wasSet reports whether a setting is in a version that the cluster still has.
+func wasSet(own View, name string) bool {
+	for version := range SettingsHistory.Scan(own, "", "") {
+		if slices.ContainsFunc(version.Settings, func(s Setting) bool { return s.Name == name }) {
+			return true
+		}
+	}
+	return false
 }

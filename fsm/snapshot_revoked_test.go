@@ -67,3 +67,53 @@ func TestRestoreKeepsRevokedAccessOnRequest(t *testing.T) {
 		})
 	}
 }
+
+func TestRestoreKeepsRemovedRolesAndSettingsOut(t *testing.T) {
+	for name, c := range map[string]struct {
+		keep, foreign, fresh bool
+		want                 string // whether the role, the provider and another setting exist
+		named                int
+	}{
+		"by default":    {want: "true true true"},
+		"on request":    {keep: true, want: "false false true", named: 2},
+		"a successor":   {keep: true, foreign: true, want: "true false true", named: 1},
+		"a new cluster": {keep: true, foreign: true, fresh: true, want: "true true true"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newNamesakeRig(t)
+			r.ok(CmdPutRole, PutRole{Role: CustomRole{"reviewer", []string{"get-task"}}})
+			r.ok(CmdChangeSettings, ChangeSettings{Set: []Setting{{"login.providers", `{"sso":{}}`}, {"backup.keep", "3"}}})
+			var backup, merged bytes.Buffer
+			snap := r.s.Snapshot()
+			if c.foreign {
+				snap.meta.Cluster.ID = "original"
+			}
+			if _, err := snap.WritePortable(&backup); err != nil {
+				t.Fatal(err)
+			}
+			snap.Release()
+			r.ok(CmdDeleteRole, DeleteRole{"reviewer"})
+			r.ok(CmdChangeSettings, ChangeSettings{Replace: true})
+			if c.fresh {
+				r = newNamesakeRig(t)
+			}
+			outcome, err := r.s.MergePortableWith(&backup, &merged, RestoreOptions{KeepRevoked: c.keep})
+			if err == nil {
+				err = r.s.Restore(&merged)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, role := CustomRoles.Get(r.s, "reviewer")
+			_, provider := SettingValues.Get(r.s, "login.providers")
+			_, other := SettingValues.Get(r.s, "backup.keep")
+			named := 0
+			for _, change := range outcome.KeptRevoked {
+				named += len(change.Names)
+			}
+			if got := fmt.Sprint(role, provider, other); got != c.want || named != c.named {
+				t.Errorf("got %s after %+v, want %s", got, outcome, c.want)
+			}
+		})
+	}
+}

@@ -21,7 +21,7 @@ type restoreFlags struct {
 func (r *restoreFlags) add(f *pflag.FlagSet) {
 	f.BoolVarP(&r.yes, "yes", "y", false, "skip the confirmation prompt")
 	f.BoolVar(&r.dryRun, "dry-run", false, "show what would be removed, revived and run again, and change nothing")
-	f.BoolVar(&r.KeepRevoked, "keep-revoked", false, "do not revive the users, tokens and role bindings that this cluster has ended since")
+	f.BoolVar(&r.KeepRevoked, "keep-revoked", false, "do not revive the users, tokens, roles, role bindings and sign-in settings that this cluster has ended since")
 	f.BoolVar(&r.KeepEnded, "keep-ended", false, "do not run again what has ended on this cluster since: keep its results and outputs")
 	f.BoolVar(&r.takeOver, "take-over", false, "this cluster replaces the original: use its buckets and alert sinks")
 }
