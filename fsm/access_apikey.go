@@ -24,6 +24,8 @@ type TokenTerms struct {
 	Worker bool `cbor:"20,keyasint,omitempty"`
 	// Ephemeral makes those workers leave the cluster when they stop or stay lost.
 	Ephemeral bool `cbor:"108,keyasint,omitempty"`
+	// Replaces makes that worker the successor of a node. See Succession.
+	Replaces NodeID `cbor:"109,keyasint,omitempty"`
 }
 
 // TokenRotation is a token's latest rotation.
@@ -69,6 +71,9 @@ func FindToken(r Reader, id string) (TokenView, bool) {
 }
 
 func (c *CreateToken) featureLevel() uint32 {
+	if c.Terms != nil && c.Terms.Replaces != "" {
+		return SuccessionLevel
+	}
 	if c.Terms != nil && c.Terms.Ephemeral {
 		return EphemeralLevel
 	}

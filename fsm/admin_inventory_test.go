@@ -21,7 +21,7 @@ var notOwned = map[string]string{
 	"users":                  "listed only with an invitation; see TestInventoryListsWork",
 	"lockouts":               "statistics", "ledger": "statistics", "preemptors": "statistics",
 	"failing_owners": "statistics", "failing_units": "statistics",
-	"lifecycle_events": "history", "workspace_ends": "history", "node_notes": "history", "drain_windows": "history",
+	"lifecycle_events": "history", "workspace_ends": "history", "node_notes": "history", "drain_windows": "history", "successions": "history",
 	"settings_history": "history", "policy_history": "history",
 }
 

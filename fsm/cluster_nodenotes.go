@@ -44,6 +44,9 @@ func (note NodeNote) LostGVisor(n NodeView) bool {
 }
 
 func (m *machine) cordoned(n *node) bool {
+	if m.succession(n.id).Retiring {
+		return true
+	}
 	if NodeNotes.Len(m) == 0 {
 		return false
 	}
@@ -85,6 +88,7 @@ func (m *machine) noteDrain(n *node, reason string) {
 			note.MoveAt = 0
 		}
 	})
+	m.drainPredecessor(n)
 }
 
 // noteGVisor remembers gVisor while a node's registration lacks it, as at each shutdown.

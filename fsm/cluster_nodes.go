@@ -3,7 +3,9 @@ package fsm
 import "strings"
 
 func (m *machine) nodeView(n *node) NodeView {
+	s := m.succession(n.id)
 	return NodeView{
+		Predecessor: s.Predecessor, Successor: s.Successor, Retiring: s.Retiring,
 		Node: n.desc, Admitted: true, Registered: n.registered, Draining: n.draining, Cordoned: m.cordoned(n), Lost: n.lost,
 		UsedCPUMillis: n.used.CPUMillis, UsedMemoryBytes: n.used.MemoryBytes, Running: n.running.n, Superseded: len(n.stopping),
 		Ephemeral: m.ephemeral(n.id), Devices: n.devices,

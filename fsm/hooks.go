@@ -131,6 +131,7 @@ func (m *machine) onNodeRemoved(n *node) {
 	m.loseWorkspaceCopies(n.id)
 	m.loseVolumeCopies(n.id)
 	NodeNotes.Delete(m, string(n.id))
+	m.endSuccession(n.id)
 	DrainWindows.Delete(m, string(n.id))
 }
 

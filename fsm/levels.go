@@ -326,3 +326,6 @@ const StoredResultsLevel = 13
 
 // ProcessResultsLevel is the feature level of ProcessResults.
 const ProcessResultsLevel = 13
+
+// SuccessionLevel is the feature level of TokenTerms.Replaces and Successions.
+const SuccessionLevel = 13

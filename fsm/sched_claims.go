@@ -214,7 +214,7 @@ func (m *machine) prospects(t *task, n *node, leaving departures) (fits, mayFit 
 	namespace, _ := FindNamespace(m, NamespaceName(s.Namespace))
 	hasQuota := namespace.Quota.Headroom(m.usageOf(namespace.Name), s) > 0
 	w := m.workerFor(n, s)
-	hasSpace := w.HasRoom(s) && !n.overdrawn()
+	hasSpace := w.HasRoom(s) && !m.overdrawn(n)
 	if hasSpace && leaving.on[n] && s.Devices != "" { // the free units may be of another model, or broken
 		search := nodeSearch{m, t, m.now}
 		hasSpace = search.hasOtherUnitsFree(n, unitsOn(n.id, search.unitsToAvoid()))

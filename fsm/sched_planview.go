@@ -41,6 +41,7 @@ type WorkerView struct {
 	CPULimitMillis   int64 // what its attempts may use together: see State.CPULimit
 	Ephemeral        bool
 	Sharers          Sharers
+	Predecessor      NodeID // whose attempts count against the free CPUs and memory, and the Sharers
 
 	// DrainAt is the start of its DrainWindow in Unix ns, or 0. State.Worker leaves both out.
 	DrainAt    int64
@@ -99,12 +100,13 @@ func (s *State) PlanView(perClass, classes int) PlanView {
 	return v
 }
 
-// viewWorker is node.workerView with what the tables know of the node.
+// viewWorker is workerView with what the tables know of the node.
 func (m *machine) viewWorker(n *node) WorkerView {
-	w := n.workerView(m.limits.RunningPerNode)
+	w := m.workerView(n, m.limits.RunningPerNode)
 	w.Devices.Used.Units = m.unitsInUse(n)
 	report, known := NodeDisks.Get(m, string(n.id))
 	w.Disk = n.diskAs(report, known)
+	w.Predecessor = m.succession(n.id).Predecessor
 	w.TakenMemoryBytes = report.TakenMemoryBytes
 	w.Ephemeral = slices.Contains(w.Labels, Label{LabelEphemeral, "true"})
 	return w

@@ -35,6 +35,10 @@ type NodeView struct {
 
 	Ephemeral bool // see TokenTerms
 
+	// These are from its Succession. A retiring node is also Cordoned.
+	Predecessor, Successor NodeID
+	Retiring               bool
+
 	Devices WorkerDevices
 }
 

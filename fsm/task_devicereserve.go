@@ -45,7 +45,7 @@ func (m *machine) reserveWaiver() *ReserveWaiver {
 	fleet := make([]WorkerView, 0, len(m.nodeOrder)+len(pools))
 	for _, n := range m.nodeOrder {
 		if m.takesTasks(n) {
-			w := n.workerView(0)
+			w := m.workerView(n, 0)
 			w.Disk = m.workerDisk(n)
 			w.Disk.Full = false // that passes
 			fleet = append(fleet, w)

@@ -108,7 +108,7 @@ func (w *WorkerView) lacksCapacity(s *Shape) (lack Lack) {
 
 // workerFor returns a node as the state machine weighs it for one task.
 func (m *machine) workerFor(n *node, s *Shape) WorkerView {
-	w := n.workerView(m.limits.RunningPerNode)
+	w := m.workerView(n, m.limits.RunningPerNode)
 	w.Disk = m.workerDisk(n)
 	m.addWindow(&w)
 	if w.needsWaiver(s) {
@@ -119,14 +119,15 @@ func (m *machine) workerFor(n *node, s *Shape) WorkerView {
 
 // admits reports whether commands let a task onto a node, apart from its quota and from whether the node takes tasks.
 func (m *machine) admits(n *node, s *Shape) bool {
-	w := n.workerView(m.limits.RunningPerNode)
+	w := m.workerView(n, m.limits.RunningPerNode)
 	m.addWindow(&w)
-	return !n.overdrawn() && w.Lacks(s)&^advisoryLacks == 0
+	return !m.overdrawn(n) && w.Lacks(s)&^advisoryLacks == 0
 }
 
 // overdrawn reports whether a node's attempts hold more than it offers, as after it has lowered its offer.
-func (n *node) overdrawn() bool {
-	return n.used.CPUMillis > int64(n.desc.CPUMillis) || n.used.MemoryBytes > int64(n.desc.MemoryBytes)
+func (m *machine) overdrawn(n *node) bool {
+	used := m.usedOnHost(n)
+	return used.CPUMillis > int64(n.desc.CPUMillis) || used.MemoryBytes > int64(n.desc.MemoryBytes)
 }
 
 // hasSpace reports whether a node has the free CPUs, memory, devices and disk for a task.
@@ -151,19 +152,20 @@ func (w *WorkerView) Available(s *Shape) Resources {
 	return free
 }
 
-func (n *node) workerView(slots int) WorkerView {
+func (m *machine) workerView(n *node, slots int) WorkerView {
+	used := m.usedOnHost(n)
 	return WorkerView{
 		ID:               n.id,
 		Labels:           n.desc.Labels,
 		Abilities:        n.desc.Abilities,
-		FreeCPUMillis:    max(0, int64(n.desc.CPUMillis)-n.used.CPUMillis),
-		FreeMemoryBytes:  max(0, int64(n.desc.MemoryBytes)-n.used.MemoryBytes),
+		FreeCPUMillis:    max(0, int64(n.desc.CPUMillis)-used.CPUMillis),
+		FreeMemoryBytes:  max(0, int64(n.desc.MemoryBytes)-used.MemoryBytes),
 		TotalCPUMillis:   int64(n.desc.CPUMillis),
 		TotalMemoryBytes: int64(n.desc.MemoryBytes),
 		Running:          n.running.n,
 		FreeSlots:        max(0, slots-n.attempts()),
 		Devices:          n.devices,
 		CPULimitMillis:   n.cpuLimit,
-		Sharers:          n.used.Sharers,
+		Sharers:          used.Sharers,
 	}
 }

@@ -87,7 +87,7 @@ func (m *machine) memoryThatFits(s Shape, wanted uint64) uint64 {
 	overhead := s.ReservedBytes() - wanted
 	var largest uint64
 	for _, n := range m.nodeOrder {
-		w := n.workerView(0)
+		w := m.workerView(n, 0)
 		waived := m.cluster.Level >= waiverLevel && w.Devices.KeptByDefault
 		if waived || m.cluster.Level < DevicesLevel { // an older replica sees no offer in the abilities
 			w.Devices = WorkerDevices{}

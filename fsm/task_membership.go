@@ -39,6 +39,7 @@ func (m *machine) applyRegisterNode(c *RegisterNode) Result {
 		m.updateSeparateGPUs()
 	}
 	n.registered, n.lost = true, false
+	m.retirePredecessor(n)
 	if restarted {
 		m.loseAttempts(n, m.now, "the worker restarted")
 		m.endLingeringOn(n.id)
@@ -142,6 +143,15 @@ func (m *machine) applyAdmitNode(c *AdmitNode) Result {
 	case n == nil && len(m.nodes) >= m.limits.Nodes:
 		return refuse(CodeConflict, "the cluster has %d nodes, its bound", len(m.nodes))
 	}
+	replaces := TokenView(t).TermsOrZero().Replaces
+	if replaces != "" {
+		if n != nil {
+			return refuse(CodeForbidden, "node %s was admitted by another token: remove it, and join with a new key", c.Node)
+		}
+		if refusal := m.checkReplaceable(replaces); refusal.Code != OK {
+			return refusal
+		}
+	}
 	t.Used++
 	tokens.Put(m, t)
 	if n == nil {
@@ -151,6 +161,7 @@ func (m *machine) applyAdmitNode(c *AdmitNode) Result {
 	n.tokenID = t.ID
 	if worker {
 		m.admitWorker(n.id, *t.Terms)
+		m.admitSuccessor(n.id, replaces)
 	}
 	m.changeNode(c.Node)
 	return Result{}

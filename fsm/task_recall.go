@@ -160,7 +160,7 @@ func (s *State) Recalls(id NodeID) []Recall {
 // closureRecalls follow from a drain or a cordon, for as long as that lasts.
 func (m *machine) closureRecalls(n *node) (list []Recall) {
 	note, _ := NodeNotes.Get(m, string(n.id))
-	if !n.draining && note.Cordon == nil {
+	if !n.draining && !m.cordoned(n) {
 		return nil
 	}
 	for _, t := range m.runningByID(n) {

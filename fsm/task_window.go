@@ -46,6 +46,7 @@ var CmdScheduleDrain = DefineCommand(133, "schedule_drain", WindowLevel, func(tx
 	window := *c
 	window.By, window.Started = tx.Principal(), false
 	DrainWindows.Put(tx, window)
+	tx.shareWindow(n)
 	for _, t := range tx.runningByID(n) {
 		if t.awaitsTurn && !t.shape.Preemptible { // its batch was filled without regard to the window
 			tx.recall(t, "a drain of the node was scheduled before the task's turn in its batch", TaskLimits{})
@@ -76,6 +77,7 @@ var CmdUndrain = DefineCommand(134, "undrain", WindowLevel, func(tx *Tx, c *Undr
 	}
 	if scheduled && !c.KeepWindow {
 		DrainWindows.Delete(tx, string(n.id))
+		tx.shareWindow(n)
 		tx.changeNode(n.id)
 	}
 	return tx.applyDrainNode(&DrainNode{Node: n.id})
@@ -151,7 +153,7 @@ type LateTask struct {
 	EndsBy int64 // Unix ns; 0 without a timeout
 }
 
-// LateTasks returns the tasks and workspaces that may outlast a node's window. It leaves out
+// LateTasks returns the tasks and workspaces that may outlast a node's window, with its predecessor's. It leaves out
 // preemptible tasks, and those that await their turn in a batch.
 func (s *State) LateTasks(id NodeID) (late []LateTask) {
 	s.mu.RLock()
@@ -161,7 +163,11 @@ func (s *State) LateTasks(id NodeID) (late []LateTask) {
 	if !scheduled || n == nil {
 		return nil
 	}
-	for _, t := range s.m.runningByID(n) {
+	onHost := s.m.runningByID(n)
+	if p := s.m.predecessor(n); p != nil {
+		onHost = append(s.m.runningByID(p), onHost...)
+	}
+	for _, t := range onHost {
 		if t.shape.Preemptible || t.awaitsTurn {
 			continue
 		}

@@ -78,6 +78,7 @@ var tableCases = map[string]storeCase{
 	"ca_rotation": ofTheCluster, "checkpoints": ofTheCluster, "clock": ofTheCluster, "grades": ofTheCluster,
 	"host_keys": ofTheCluster, "inherited_settings": ofTheCluster, "job_ledger": ofTheCluster, "key_status": ofTheCluster,
 	"keyring": ofTheCluster, "lockouts": ofTheCluster, "node_disks": ofTheCluster, "node_notes": ofTheCluster, "drain_windows": ofTheCluster,
+	"successions":    ofTheCluster,
 	"redeemed_codes": ofTheCluster, "repeated_losses": ofTheCluster, "roles": ofTheCluster, "sessions": ofTheCluster,
 	"pools": ofTheCluster, "settings": ofTheCluster, "users": ofTheCluster, "worker_nodes": ofTheCluster,
 	"meta": ofTheCluster, "nodes": ofTheCluster, "removed nodes": ofTheCluster,
@@ -100,6 +101,7 @@ var fileCases = map[string]storeCase{
 	"node.crt": ofTheCluster, "ca.crt": ofTheCluster, "identity": ofTheCluster, "lock": ofTheCluster, "log.reserve": ofTheCluster,
 	"log.tail": ofTheCluster, "agents": ofTheCluster, "removed": ofTheCluster, "backups.mounted": ofTheCluster,
 	"backups-content.mounted": ofTheCluster, "hold-feature-level": ofTheCluster, "deploy-drained": ofTheCluster,
+	"deploy-succeeding": ofTheCluster, "replaced": ofTheCluster, "predecessor-uids": ofTheCluster,
 	"deploy-unverified": ofTheCluster, "quarantined": ofTheCluster, "join.lock": ofTheCluster, "peers.json": ofTheCluster, "removed-servers": ofTheCluster,
 	"config.yaml": ofTheCluster, "copying-files": ofTheCluster, "holdfast.sock": ofTheCluster,
 }

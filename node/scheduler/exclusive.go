@@ -20,7 +20,7 @@ func (p *planner) countExclusiveJobs() {
 		if w.Sharers.Exclusive == 0 {
 			continue
 		}
-		for _, h := range p.past.state.HoldingsOn(w.ID) {
+		for _, h := range p.holdingsOnHost(w) {
 			if !p.ending[h.Task] {
 				p.addRestOfNode(w, h.Shape, h.Owner)
 			}

@@ -107,6 +107,9 @@ func newPlanner(view fsm.PlanView, bounds Bounds, past *history) *planner {
 			w.UntilDrain = max(0, time.Duration(w.DrainAt-view.Now))
 		}
 		w.occupants = usage[w.ID]
+		if earlier := usage[w.Predecessor].all; len(earlier) > 0 { // they share its memory
+			w.occupants = occupancyOf(slices.Concat(w.occupants.all, earlier))
+		}
 		w.workspaces = w.occupants.Use
 	}
 	for _, id := range past.clearing {

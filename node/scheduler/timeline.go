@@ -37,10 +37,20 @@ func (t *timeline[T]) before(cutoff, now int64) (with *T, next int64) {
 	return &t.with[i], t.starts[i]
 }
 
+// holdingsOnHost includes those of a worker's predecessor, which nothing preempts.
+func (p *planner) holdingsOnHost(w *worker) []fsm.Holding {
+	all := p.past.state.HoldingsOn(w.ID)
+	for _, h := range p.past.state.HoldingsOn(w.Predecessor) {
+		h.Loan = fsm.Loan{}
+		all = append(all, h)
+	}
+	return all
+}
+
 func (p *planner) attemptsOn(w *worker, from viewpoint) *timeline[fsm.WorkerView] {
 	if w.attempts.with == nil || w.outlook != nil && w.attempts.from != from {
 		add := func(v *fsm.WorkerView, s *fsm.Shape) { v.Take(s.Reservation(), 1) }
-		w.attempts = newTimeline(p.past.state.HoldingsOn(w.ID), p.ending, from, w.Idle(), add)
+		w.attempts = newTimeline(p.holdingsOnHost(w), p.ending, from, w.Idle(), add)
 	}
 	return &w.attempts
 }

@@ -90,8 +90,11 @@ func List(state *fsm.State) client.PartitionList {
 		list.Partitions = builtIn
 	}
 	for _, n := range state.Nodes() {
-		if n.Removed || n.CPUMillis == 0 {
+		if n.Removed || n.CPUMillis == 0 || n.Retiring {
 			continue
+		}
+		if earlier, is := state.Node(n.Predecessor); is {
+			n.UsedCPUMillis += earlier.UsedCPUMillis
 		}
 		disk, _ := fsm.NodeDisks.Get(state, string(n.ID))
 		node := show(n, disk)

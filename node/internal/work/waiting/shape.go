@@ -124,17 +124,21 @@ func avoidedNodes(h *feature.Host, id fsm.TaskID) string {
 
 // explainWait adds the drained and cordoned nodes on which the task could otherwise run to explainCapacity.
 func explainWait(view fsm.PlanView, nodes []fsm.NodeView, shape *fsm.Shape) string {
-	var draining, cordoned []string
+	var draining, cordoned, retiring []string
 	for _, v := range nodes {
 		switch name := cmp.Or(v.Name, string(v.ID)); {
 		case v.Lost || v.Removed || !shape.Fits(v.Labels, v.Abilities):
+		case v.Retiring && v.Running+v.Superseded > 0:
+			retiring = append(retiring, name)
+		case v.Retiring:
 		case v.Draining:
 			draining = append(draining, name)
 		case v.Cordoned:
 			cordoned = append(cordoned, name)
 		}
 	}
-	return explainCapacity(view, nodes, shape) + nodesThatAre("draining", draining) + nodesThatAre("cordoned", cordoned)
+	return explainCapacity(view, nodes, shape) + nodesThatAre("draining", draining) + nodesThatAre("cordoned", cordoned) +
+		nodesThatAre("being replaced, and earlier work holds some of the host", retiring)
 }
 
 // nodesThatAre returns a clause such as "; node a is draining", or "" without names.
