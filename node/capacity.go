@@ -11,23 +11,24 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sys/unix"
 
 	"holdfast/node/worker"
 	"holdfast/sandbox/cgroup"
 )
 
-// capacity is what this node offers to tasks: what the configuration says, or
+// capacityOf is what a node offers to tasks: what the configuration says, or
 // what this process may use itself.
-func (n *Node) capacity() worker.Capacity {
+func capacityOf(cfg *Config, log hclog.Logger) worker.Capacity {
 	cpu, memory, err := ownLimits()
-	if err != nil && n.cfg.MemoryBytes == 0 {
-		n.log.Warn("cannot determine the host's memory: offering tasks 1 GiB; set memory_bytes", "error", err)
+	if err != nil && cfg.MemoryBytes == 0 {
+		log.Warn("cannot determine the host's memory: offering tasks 1 GiB; set memory_bytes", "error", err)
 	}
-	memory = lessReserve(memory, n.cfg.ReservedMemoryBytes)
+	memory = lessReserve(memory, cfg.ReservedMemoryBytes)
 	// An eighth stays with the node itself and the host's page cache.
 	memory -= memory / 8
-	return worker.Capacity{CPUMillis: max(0, cmp.Or(n.cfg.CPUMillis, cpu)), MemoryBytes: max(0, cmp.Or(n.cfg.MemoryBytes, memory))}
+	return worker.Capacity{CPUMillis: max(0, cmp.Or(cfg.CPUMillis, cpu)), MemoryBytes: max(0, cmp.Or(cfg.MemoryBytes, memory))}
 }
 
 // lessReserve returns the host's memory without what others need, but at least half of it.
@@ -44,26 +45,6 @@ func ownLimits() (cpuMillis, memory int64, err error) {
 		cpuMillis, memory = host.Ceiling(cpuMillis, memory)
 	}
 	return cpuMillis, memory, err
-}
-
-// sandboxLimit returns the memory of all sandboxes together. Workspaces are stopped beyond
-// the offer, and the rest gives the node time for that before the kernel kills. By default
-// it is half of the eighth that is not offered; a small offer gets more if the host has it.
-func sandboxLimit(offer, host int64) int64 {
-	const smallHeadroom = 256 << 20
-	return offer + max(offer/14, min(smallHeadroom, (host-offer)/2))
-}
-
-func (n *Node) limitSandboxes() {
-	if n.sandbox == nil || n.offer.MemoryBytes == 0 {
-		return
-	}
-	_, host, _ := ownLimits() // a guess will do
-	host = lessReserve(host, n.cfg.ReservedMemoryBytes)
-	n.features.SandboxLimitBytes = sandboxLimit(n.offer.MemoryBytes, host)
-	if err := n.sandbox.LimitMemory(n.features.SandboxLimitBytes); err != nil {
-		n.log.Warn("only the node's own checks bound the memory of all workspaces together", "error", err)
-	}
 }
 
 func (n *Node) sandboxMemory() int64 {

@@ -28,7 +28,8 @@ const DefaultPort = 7700
 // default that Defaults documents.
 //
 // make docs builds the reference from the tags doc and default. The latter only describes
-// a default that Defaults lacks, or has in a form that is hard to read.
+// a default that Defaults lacks, or has in a form that is hard to read. The tag reload marks the keys
+// that [Node.Reload] applies. The node reads those from its offer.
 type Config struct {
 	Data      string   `yaml:"data" doc:"Data directory; an absolute path"`
 	Name      string   `yaml:"name" default:"the host name" doc:"Display name; at most 128 bytes"`
@@ -39,16 +40,16 @@ type Config struct {
 	Join JoinConfig `yaml:"join"`
 	// Lasting, if set, takes this configuration's place in the config.yaml of a new node.
 	Lasting             *Config           `yaml:"-" json:"-"`
-	Labels              map[string]string `yaml:"labels" doc:"Matched by tasks' constraints"`
-	CPUMillis           int64             `yaml:"cpu_millis" default:"1000 per CPU, or the cgroup limit" doc:"Total CPU for tasks; at most 64,000 per CPU; -1 accepts no tasks; see docs/operate/hosts.md#cgroups"`
-	MemoryBytes         int64             `yaml:"memory_bytes" default:"7/8 of memory or of the cgroup limit" doc:"Total memory for tasks; -1 accepts no tasks"`
-	ReservedMemoryBytes int64             `yaml:"reserved_memory_bytes" doc:"Memory for other programs, such as a server beside a worker; the node treats the host as that much smaller, by at most half"`
+	Labels              map[string]string `yaml:"labels" reload:"yes" doc:"Matched by tasks' constraints"`
+	CPUMillis           int64             `yaml:"cpu_millis" reload:"yes" default:"1000 per CPU, or the cgroup limit" doc:"Total CPU for tasks; at most 64,000 per CPU; -1 accepts no tasks; see docs/operate/hosts.md#cgroups"`
+	MemoryBytes         int64             `yaml:"memory_bytes" reload:"yes" default:"7/8 of memory or of the cgroup limit" doc:"Total memory for tasks; -1 accepts no tasks"`
+	ReservedMemoryBytes int64             `yaml:"reserved_memory_bytes" reload:"yes" doc:"Memory for other programs, such as a server beside a worker; the node treats the host as that much smaller, by at most half"`
 	OutputBytes         int64             `yaml:"output_bytes" default:"10 GiB" doc:"Disk space for task output"`
 	CacheMinFree        int               `yaml:"cache_min_free" doc:"Percentage of the data directory's file system that caches leave free, where that is more than the reserve; at most 90; see docs/reference/limits.md#disk"`
 	// Log is how the node speaks.
 	Log          LogConfig `yaml:"log"`
-	Drain        Duration  `yaml:"drain" doc:"How long a stopping node lets tasks finish; 0s to 24h"`
-	StopLimit    Duration  `yaml:"stop_limit" default:"2h" doc:"How much longer it waits for tasks that are within their --grace or are storing their files; 0s to 24h"`
+	Drain        Duration  `yaml:"drain" reload:"yes" doc:"How long a stopping node lets tasks finish; 0s to 24h"`
+	StopLimit    Duration  `yaml:"stop_limit" reload:"yes" default:"2h" doc:"How much longer it waits for tasks that are within their --grace or are storing their files; 0s to 24h"`
 	Notice       Duration  `yaml:"notice" doc:"How long an ephemeral worker has to shut down, in place of stop_limit; 5s to 24h; see docs/operate/cloud.md#the-notice"`
 	NoticeDrain  Duration  `yaml:"notice_drain" default:"a sixth of notice, or drain if that is less" doc:"How much of the notice its tasks get to finish; at most three quarters"`
 	IdleExit     Duration  `yaml:"idle_exit" default:"never" doc:"How long an ephemeral worker may be idle before it leaves and exits; at least 1s"`
@@ -76,6 +77,8 @@ type Config struct {
 	UnsealFile string    `yaml:"unseal_file" doc:"File with the passphrase, key or recovery key of a sealed data directory; see docs/operate/keyring.md#sealed-data-directories"`
 	// Passphrase is called if the data directory is sealed by one and no file supplies it.
 	Passphrase func() (string, error) `yaml:"-" json:"-"`
+	// Reread returns the configuration as a start would get it now. Without it, the node cannot reload.
+	Reread func() (Config, error) `yaml:"-" json:"-"`
 }
 
 // SandboxConfig is how a node runs attempts.
@@ -84,32 +87,32 @@ type SandboxConfig struct {
 	WarmMax      int      `yaml:"warm_max" default:"derived from cores and memory" doc:"Maximum warm sandboxes, about 0.5 MiB each; at most 1024; it also bounds gVisor's spares, and -1 disables both; see docs/agents/gvisor.md#faster-creates"`
 	Root         string   `yaml:"root" default:"the host's root" doc:"Directory whose usr, bin, sbin and lib* tasks see; must be searchable by other users"`
 	Etc          []string `yaml:"etc" doc:"Files and directories below /etc that every task without an image may read, such as /etc/R; see docs/run/sandbox.md#configuration-in-etc"`
-	Paths        []string `yaml:"paths" default:"none; all with dev" doc:"Host trees that may be granted: /srv/data is read-only, /srv/out:rw writable, and /mnt/lab:rw:user=NAME:group=NAME used as that account; see docs/run/mounts.md and docs/run/mounts.md#nfs-fuse-and-group-directories"`
-	AccountPaths []string `yaml:"account_paths" doc:"Host trees that tasks may mount as their host account, as in /mnt/lab:rw; see docs/run/host-accounts.md"`
-	AccountHomes []string `yaml:"account_homes" doc:"Likewise, the trees in which they may mount their own home"`
+	Paths        []string `yaml:"paths" reload:"yes" default:"none; all with dev" doc:"Host trees that may be granted: /srv/data is read-only, /srv/out:rw writable, and /mnt/lab:rw:user=NAME:group=NAME used as that account; see docs/run/mounts.md and docs/run/mounts.md#nfs-fuse-and-group-directories"`
+	AccountPaths []string `yaml:"account_paths" reload:"yes" doc:"Host trees that tasks may mount as their host account, as in /mnt/lab:rw; see docs/run/host-accounts.md"`
+	AccountHomes []string `yaml:"account_homes" reload:"yes" doc:"Likewise, the trees in which they may mount their own home"`
 	AccountUIDs  []string `yaml:"account_uids" doc:"Up to four ranges of user IDs that such an account may have, as in 1000-59999"`
 	AccountGIDs  []string `yaml:"account_gids" doc:"Likewise for its groups"`
 
-	AccountCheckGroups bool `yaml:"account_check_groups" doc:"Each attempt loses the bound groups that this host no longer gives its account"`
+	AccountCheckGroups bool `yaml:"account_check_groups" reload:"yes" doc:"Each attempt loses the bound groups that this host no longer gives its account"`
 	AccountContainers  bool `yaml:"account_containers" doc:"Tasks with a host account may ask to run Apptainer, which exposes more of the kernel; see docs/run/slurm-pipelines.md#apptainer"`
 	// LocalAccount is the host account of those who use the node's socket. It is for a cluster of one node.
 	LocalAccount        *client.HostAccount `yaml:"-" json:"-"`
-	Devices             []string            `yaml:"devices" doc:"GPUs and other devices that tasks may have; see docs/run/devices.md#offer-devices"`
-	CDIDirs             []string            `yaml:"cdi_dirs" default:"/etc/cdi, /var/run/cdi" doc:"Directories with CDI specs; a later one overrides an earlier one"`
-	DeviceReserve       int                 `yaml:"device_reserve" default:"50 with GPUs, otherwise none" doc:"Percentage of CPUs and memory that is kept for tasks with a device; at most 90, and -1 for none"`
+	Devices             []string            `yaml:"devices" reload:"yes" doc:"GPUs and other devices that tasks may have; see docs/run/devices.md#offer-devices"`
+	CDIDirs             []string            `yaml:"cdi_dirs" reload:"yes" default:"/etc/cdi, /var/run/cdi" doc:"Directories with CDI specs; a later one overrides an earlier one"`
+	DeviceReserve       int                 `yaml:"device_reserve" reload:"yes" default:"50 with GPUs, otherwise none" doc:"Percentage of CPUs and memory that is kept for tasks with a device; at most 90, and -1 for none"`
 	UIDBase             int                 `yaml:"uid_base" default:"above 2,000,000,000" doc:"First of the user and group IDs under which attempts run, at least 1000; set both this and uid_count, or neither; see docs/operate/hosts.md#containers"`
 	UIDCount            int                 `yaml:"uid_count" default:"65,536" doc:"Number of IDs, at least 16; each running or warm sandbox uses one"`
 	GVisor              string              `yaml:"gvisor" default:"gvisor beside the binary, or lib/holdfast/gvisor under its prefix or /usr/local" doc:"Directory with gVisor; see docs/agents/gvisor.md#install-it"`
-	EgressAllow         []string            `yaml:"egress_allow" doc:"Loopback, private and link-local CIDR ranges that tasks may be granted"`
-	EgressProxy         string              `yaml:"egress_proxy" doc:"Upstream proxy, http://[USER:PASSWORD@]HOST:PORT or https://..."`
-	EgressProxyResolves bool                `yaml:"egress_proxy_resolves" doc:"Send names instead of checked addresses to the upstream proxy, which must then refuse private destinations itself"`
-	EgressNoProxy       []string            `yaml:"egress_no_proxy" doc:"Domains, addresses and CIDR ranges that skip the upstream proxy, as in NO_PROXY"`
-	EgressCAFile        string              `yaml:"egress_ca_file" doc:"PEM certificates trusted for destinations, besides the system's"`
+	EgressAllow         []string            `yaml:"egress_allow" reload:"yes" doc:"Loopback, private and link-local CIDR ranges that tasks may be granted"`
+	EgressProxy         string              `yaml:"egress_proxy" reload:"yes" doc:"Upstream proxy, http://[USER:PASSWORD@]HOST:PORT or https://..."`
+	EgressProxyResolves bool                `yaml:"egress_proxy_resolves" reload:"yes" doc:"Send names instead of checked addresses to the upstream proxy, which must then refuse private destinations itself"`
+	EgressNoProxy       []string            `yaml:"egress_no_proxy" reload:"yes" doc:"Domains, addresses and CIDR ranges that skip the upstream proxy, as in NO_PROXY"`
+	EgressCAFile        string              `yaml:"egress_ca_file" reload:"yes" doc:"PEM certificates trusted for destinations, besides the system's"`
 }
 
 // LogConfig is how the node speaks.
 type LogConfig struct {
-	Level  string `yaml:"level" doc:"trace, debug, info, warn, error"`
+	Level  string `yaml:"level" reload:"yes" doc:"trace, debug, info, warn, error"`
 	Format string `yaml:"format" doc:"text or json"`
 	File   string `yaml:"file" default:"standard error" doc:"Log file, rotated by size"`
 	MaxMiB int    `yaml:"max_mib" doc:"MiB per log file"`

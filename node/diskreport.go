@@ -37,7 +37,7 @@ func (n *Node) watchDisk(ctx context.Context) {
 		pause := diskPoll
 		if u, ok := n.disk.Measure(); ok {
 			d := fsm.NodeDisk{Node: fsm.NodeID(n.id), TotalBytes: u.TotalBytes, FreeBytes: u.FreeBytes, TaskBytes: u.TaskBytes, Low: u.Low, Full: u.Full}
-			d.TakenMemoryBytes = takenToReport(told.TakenMemoryBytes, n.takenMemory(), n.offer.MemoryBytes)
+			d.TakenMemoryBytes = takenToReport(told.TakenMemoryBytes, n.takenMemory(), n.offer.Load().capacity.MemoryBytes)
 			changed := diskChanged(told, d)
 			if changed {
 				retries.Reset()

@@ -71,12 +71,10 @@ func (c *Config) validateDeparture(bad func(key, format string, args ...any)) {
 	}
 }
 
-// applyEphemeral adapts the configuration to the kind of node.
+// applyEphemeral checks the configuration against the kind of node.
 func (n *Node) applyEphemeral() error {
 	n.ephemeral = n.folder.isEphemeral()
-	if n.ephemeral {
-		n.cfg.Drain = n.cfg.drainWithinNotice()
-	} else if n.cfg.IdleExit != 0 && n.folder.initialised() {
+	if !n.ephemeral && n.cfg.IdleExit != 0 && n.folder.initialised() {
 		return errors.New("configuration: idle_exit is only for an ephemeral worker: remove it, or join with a token from 'holdfast token create --role worker --ephemeral'")
 	}
 	return nil

@@ -15,7 +15,6 @@ import (
 	"holdfast/node/internal/framework/selfcheck"
 	"holdfast/node/internal/storage/workdir"
 	"holdfast/node/internal/work/batch"
-	"holdfast/node/policy"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
 )
@@ -24,12 +23,10 @@ import (
 type executor struct {
 	runtime *sandbox.Runtime
 	gvisor  *sandbox.GVisor
-	host    *policy.Host
+	offer   func() *offer
 	checks  *selfcheck.Checker
 	offered func() fsm.Node
 	node    string // for HOLDFAST_NODE
-	// cpuMillis is what the node offers. No sandbox gets more, even of idle CPUs.
-	cpuMillis int64
 	// late is how much longer than the worker's own deadline the sandboxes that cannot
 	// be suspended hold: the worker, if it can, ends them in good order first.
 	late time.Duration
@@ -39,8 +36,8 @@ type executor struct {
 
 // Start starts an attempt's command.
 func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.Writer) (worker.Sandbox, error) {
-	s := run.Spec
-	maxCPUMillis := min(int64(s.MaxCPUMillis), e.cpuMillis)
+	s, offer := run.Spec, e.offer()
+	maxCPUMillis := min(int64(s.MaxCPUMillis), offer.capacity.CPUMillis) // no sandbox gets more, even of idle CPUs
 	spec := sandbox.Spec{
 		Owner:   run.Owner,
 		ID:      fmt.Sprintf("%s-%d", run.Key.Task, run.Key.Attempt),
@@ -70,7 +67,10 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 		spec.Scratch = &sandbox.Scratch{Target: s.Scratch.Target, Bytes: s.Scratch.Bytes, Inodes: int64(s.Scratch.Inodes)}
 	}
 	var err error
-	if spec.Mounts, err = e.host.Mounts(s); err != nil {
+	if spec.Mounts, err = offer.host.Mounts(s); err != nil {
+		if now := (fsm.WorkerView{Abilities: e.offered().Abilities}); now.MissingAbility(&s.Shape) != "" {
+			return nil, &worker.WithdrawnError{Err: err}
+		}
 		return nil, &worker.SpecError{Err: err}
 	}
 	spec.Containers = s.Containers // Mounts has checked that this host offers them
@@ -240,14 +240,9 @@ func (n *Node) startSandboxes() error {
 		close(n.proved)
 		return nil
 	}
-	var err error
-	if n.host, err = policy.NewHost(n.cfg.Sandbox.Paths, n.cfg.Data); err != nil {
-		return fmt.Errorf("sandbox.paths: %w", err)
-	}
-	if err := n.cfg.Sandbox.offerAccounts(n.host); err != nil {
-		return err
-	}
-	accountUIDs, accountGIDs := n.host.AccountIDs()
+	host := n.offer.Load().host
+	n.hostUsers = host.Users()
+	accountUIDs, accountGIDs := host.AccountIDs()
 	name := n.cfg.Cgroup
 	if name == "" {
 		name = n.id[:12] // several nodes may share a host
@@ -255,7 +250,7 @@ func (n *Node) startSandboxes() error {
 	warm := n.warmMax()
 	rt, err := sandbox.New(n.cfg.Sandbox.withUIDs(sandbox.Config{
 		CgroupParent: name, Warm: min(1, warm), WarmMax: warm, Root: n.cfg.Sandbox.Root, Etc: n.cfg.Sandbox.Etc, AllowMissing: n.cfg.Sandbox.AllowMissing,
-		HostUsers: n.host.Users(), AccountUIDs: accountUIDs, AccountGIDs: accountGIDs,
+		HostUsers: n.hostUsers, AccountUIDs: accountUIDs, AccountGIDs: accountGIDs,
 		Devices: len(n.cfg.Sandbox.Devices) > 0 || n.cfg.Sandbox.AccountContainers, Logger: n.log.Named("sandbox"),
 	}))
 	if err != nil {

@@ -24,8 +24,9 @@ func (n *Node) attachGrade() {
 		Addr: n.localAddr, CAPin: func() string { return pki.Pin(n.currentCA()) }, Metrics: n.registry,
 		AuditDir: n.folder.audit(), AuditKey: n.creds.storeKey.Subkey(auditLabel),
 		Prove: n.recheckIsolation, Join: n.probeJoin, ProbeSSH: ProbeSSH,
-		Options: grade.NodeOptions{
-			Paths: n.cfg.Sandbox.Paths, AllowMissing: n.cfg.Sandbox.AllowMissing, EgressAllow: n.cfg.Sandbox.EgressAllow, Accounts: n.cfg.Sandbox.accountOptions(),
+		Options: func() grade.NodeOptions {
+			c := n.offer.Load().cfg.Sandbox
+			return grade.NodeOptions{Paths: c.Paths, AllowMissing: c.AllowMissing, EgressAllow: c.EgressAllow, Accounts: c.accountOptions()}
 		},
 	})
 }

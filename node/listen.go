@@ -143,7 +143,7 @@ func (n *Node) serveAPI() error {
 		return fmt.Errorf("API: %w", err)
 	}
 	n.serveHTTP(server, secure)
-	n.serveHTTP(server, n.unix)
+	n.serveHTTP(n.withOwnersRoutes(server), n.unix)
 	return nil
 }
 

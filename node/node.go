@@ -45,7 +45,7 @@ import (
 
 // Node is one running node. Start makes it, Shutdown ends it.
 type Node struct {
-	cfg         Config
+	cfg         Config // as of the start; see offer
 	parts       parts
 	log         hclog.Logger
 	now         func() time.Time
@@ -93,19 +93,20 @@ type Node struct {
 
 	sandbox    *sandbox.Runtime
 	gvisor     *sandbox.GVisor          // set with sandbox
-	host       *policy.Host             // what of this machine's files tasks may have
+	hostUsers  []sandbox.User           // that the sandboxes can act as
 	weaker     []string                 // walls that it does without, as configured
 	proved     chan struct{}            // closed once every probe has had a turn
 	isolates   atomic.Bool              // the isolation self-test has passed: tasks may run here
 	checks     *selfcheck.Checker       // set with sandbox
 	devices    *devices.Pool            // nil without sandbox.devices
-	announced  atomic.Pointer[[]string] // the abilities of the last registration
+	announced  atomic.Pointer[fsm.Node] // the last registration
 	outputs    *outputs.Store
 	disk       *diskspace.Budget
 	diskAlerts diskAlerts
 	stalls     stalls
 	blobs      atomic.Pointer[blobs.Store] // for autopilot, which starts before the features
-	offer      worker.Capacity             // what the worker has, and the cluster is told
+	offer      atomic.Pointer[offer]       // what the worker has, and the cluster is told
+	reloading  sync.Mutex                  // held while offer is replaced
 	worker     *worker.Worker
 	stopWorker context.CancelFunc
 	workerDone chan struct{} // closed when the worker's Run has returned; nil without a worker

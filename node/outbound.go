@@ -18,23 +18,19 @@ func (n *Node) buildHost() (err error) {
 	}
 	n.features.Outcomes = n.outcomes
 	n.features.OffersAccounts = len(n.cfg.Sandbox.AccountUIDs) > 0
-	n.features.CheckAccountGroups = n.cfg.Sandbox.AccountCheckGroups
 	n.features.Disk = n.disk
 	n.features.Devices = n.devices
 	n.features.CredentialHelpers = n.cfg.CredentialHelpers
-	n.features.MemoryBytes = n.offer.MemoryBytes
+	n.features.MemoryBytes = n.offer.Load().capacity.MemoryBytes
 	n.features.SandboxMemory = n.sandboxMemory
 	n.features.TakenMemory = n.takenMemory
 	n.features.Agent = n.agentProgram
 	if n.gvisor != nil {
 		n.features.BootGuest = n.gvisor.Boot
-		n.features.MaxSpares = spareLimit(n.warmMax(), n.offer.MemoryBytes)
+		n.features.MaxSpares = spareLimit(n.warmMax(), n.features.MemoryBytes)
 	}
 	n.features.Go(n.watchDisk)
-	n.limitSandboxes()
-	if n.features.Outbound, err = n.cfg.Sandbox.dialer(); err != nil {
-		return err
-	}
+	n.publishOffer()
 	if err = n.features.Build(features...); err == nil {
 		n.features.Transfers.Serve(n.features.RPC, n.registry)
 		n.attachGrade()

@@ -45,8 +45,8 @@ func (n *Node) attempts() worker.Executor {
 	}
 	// The worker stops a sixth of a lease early; half of that is left.
 	return executor{
-		runtime: n.sandbox, gvisor: n.gvisor, host: n.host, checks: n.checks, offered: n.description,
-		node: n.id, cpuMillis: n.offer.CPUMillis, features: &n.features, late: time.Duration(n.cfg.Lease) / 12,
+		runtime: n.sandbox, gvisor: n.gvisor, offer: n.offer.Load, checks: n.checks, offered: n.description,
+		node: n.id, features: &n.features, late: time.Duration(n.cfg.Lease) / 12,
 	}
 }
 

@@ -40,7 +40,7 @@ func runPrograms(t *testing.T, cases []programCase) {
 			spec.Shape.MemoryBytes, spec.Shape.CPUMillis = c.memoryMiB<<20, 1000
 			run := worker.Run{Key: protocol.Key{Task: 7, Attempt: 2}, Spec: spec}
 			var stdout, stderr bytes.Buffer
-			task, err := executor{runtime: rt, node: "n1"}.Start(t.Context(), run, &stdout, &stderr)
+			task, err := executor{runtime: rt, node: "n1", offer: func() *offer { return new(offer) }}.Start(t.Context(), run, &stdout, &stderr)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -41,7 +41,8 @@ func (n *Node) description() fsm.Node {
 		ID: fsm.NodeID(n.id), Name: n.cfg.Name, Addr: n.addr, Version: Version(),
 		Incarnation: n.incarnation, FeatureLevel: n.announcedLevel(), Weaker: n.weaker,
 	}
-	d.Labels = n.cfg.labels()
+	offer := n.offer.Load()
+	d.Labels = offer.cfg.labels()
 	if cannot := n.cannotIsolate(); cannot != nil {
 		d.Abilities = []string{fsm.MissingAbility + cannot.Ability}
 		if n.doesWithoutSandboxes() && cannot.Ability != fsm.AbilityDataDirectory {
@@ -52,17 +53,22 @@ func (n *Node) description() fsm.Node {
 	if n.draining.Load() || n.leaving.Load() {
 		return d
 	}
-	d.CPUMillis, d.MemoryBytes = uint32(n.offer.CPUMillis), uint64(n.offer.MemoryBytes)
+	d.CPUMillis, d.MemoryBytes = uint32(offer.capacity.CPUMillis), uint64(offer.capacity.MemoryBytes)
 	for _, a := range n.abilities() {
 		if a.Enforced && a.Need != sandbox.NeedNote {
 			d.Abilities = append(d.Abilities, a.Name)
 		}
 	}
 	d.Abilities = append(d.Abilities, images.Ability(runtime.GOARCH))
-	d.Abilities = append(d.Abilities, n.host.Abilities()...)
+	d.Abilities = append(d.Abilities, offer.host.Abilities()...)
 	d.Abilities = append(d.Abilities, n.devices.Abilities()...)
 	slices.Sort(d.Abilities)
 	return d
+}
+
+func offersTheSame(a, b fsm.Node) bool {
+	sameCapacity := a.CPUMillis == b.CPUMillis && a.MemoryBytes == b.MemoryBytes
+	return sameCapacity && slices.Equal(a.Abilities, b.Abilities) && slices.Equal(a.Labels, b.Labels)
 }
 
 func (c *Config) labels() []fsm.Label {
@@ -97,9 +103,9 @@ func (n *Node) register(ctx context.Context) error {
 		d := n.description()
 		err := n.registerOnce(ctx, d)
 		if err == nil {
-			n.announced.Store(&d.Abilities)
-			if !slices.Equal(d.Abilities, n.description().Abilities) {
-				continue // it has begun to drain, or a probe has a new result
+			n.announced.Store(&d)
+			if !offersTheSame(d, n.description()) {
+				continue // it has begun to drain or has reloaded, or a probe has a new result
 			}
 		}
 		switch now := n.now(); {

@@ -85,6 +85,7 @@ func TestJoinAtAnOldAddressOfAnother(t *testing.T) {
 func TestNodeRegistersWhatItsWorkerHas(t *testing.T) {
 	n := &Node{log: hclog.NewNullLogger(), registry: prometheus.NewRegistry(), parts: parts{executor: instant{}}}
 	n.cfg.CPUMillis, n.cfg.MemoryBytes = 1000, 1<<30
+	n.offer.Store(&offer{cfg: n.cfg, capacity: capacityOf(&n.cfg, n.log)})
 	n.isolates.Store(true)
 	n.newWorker()
 	n.cfg.CPUMillis, n.cfg.MemoryBytes = 2000, 2<<30 // as a host that grows

@@ -73,7 +73,7 @@ func Run(ctx context.Context, cfg Config, ready func(Ready)) error {
 	}
 	select {
 	case <-ctx.Done():
-		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), cfg.StopTimeout())
+		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.offer.Load().cfg.StopTimeout())
 		defer cancel()
 		return n.Shutdown(grace)
 	case <-n.Failed():

@@ -10,7 +10,7 @@ const (
 
 // scale sizes the node's bounds by its offer or, on a server that runs no tasks, by its host's memory.
 func (n *Node) scale() int64 {
-	memory := n.capacity().MemoryBytes
+	memory := n.offer.Load().capacity.MemoryBytes
 	if memory == 0 {
 		_, memory, _ = ownLimits() // it falls back to little memory
 	}

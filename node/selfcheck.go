@@ -87,7 +87,7 @@ func (n *Node) startSelfChecks() error {
 	return nil
 }
 
-// announceChanges registers again when a probe has changed what this node offers.
+// announceChanges registers again when a probe or a reload has changed what this node offers.
 func (n *Node) announceChanges() {
 	for {
 		select {
@@ -96,7 +96,7 @@ func (n *Node) announceChanges() {
 			return
 		}
 		announced := n.announced.Load()
-		if announced == nil || slices.Equal(*announced, n.description().Abilities) {
+		if announced == nil || offersTheSame(*announced, n.description()) {
 			continue
 		}
 		if err := n.register(n.ctx); err != nil && n.ctx.Err() == nil {
@@ -200,7 +200,7 @@ func (p *probes) volumes(ctx context.Context) error {
 	}
 	hasDisk := !slices.ContainsFunc(missing, func(a sandbox.Ability) bool { return a.Name == sandbox.AbilityDisk })
 	unsupported := hasDisk && !p.hadWritable // as on an older kernel
-	if unsupported || p.n.offer.CPUMillis <= 0 {
+	if unsupported || p.n.offer.Load().capacity.CPUMillis <= 0 {
 		p.warnOnce.Do(func() {
 			a := missing[0]
 			p.n.log.Warn("this node gets no tasks or workspaces that need a feature which it lacks", "feature", a.Name, "reason", a.Detail, "remedy", a.Remedy)

@@ -54,7 +54,8 @@ var errStopped = errors.New("the node was told to stop")
 
 // drain moves this node's duties to the others.
 func (n *Node) drain(ctx context.Context) {
-	n.log.Info("draining", "running", n.runningTasks(), "grace", time.Duration(n.cfg.Drain))
+	grace, stopLimit := n.stopTimes()
+	n.log.Info("draining", "running", n.runningTasks(), "grace", grace)
 	// Registered anew, without capacity: nothing is assigned here any more,
 	// and a drain by an operator is not touched.
 	if n.isolates.Load() {
@@ -71,7 +72,6 @@ func (n *Node) drain(ctx context.Context) {
 	}
 	// The worker's own bound is the grace; the rest is for the reports. Workspaces
 	// never end by themselves, so they are saved at once, which may take much longer.
-	grace := time.Duration(n.cfg.Drain)
 	bounded, cancel := context.WithCancel(ctx)
 	defer cancel()
 	n.work.Go(func() {
@@ -85,15 +85,15 @@ func (n *Node) drain(ctx context.Context) {
 	n.work.Go(func() {
 		defer cancel()
 		began := time.Now()
-		workspace.Feature.Of(n.features).Drain(bounded, grace+reportPatience, time.Duration(n.cfg.StopLimit))
+		workspace.Feature.Of(n.features).Drain(bounded, grace+reportPatience, stopLimit)
 		select {
 		case <-time.After(max(grace+reportPatience-time.Since(began), time.Second)):
 		case <-bounded.Done():
 			return
 		}
 		if n.worker.Finishing() {
-			n.log.Info("waiting for tasks that are within their grace or are storing their files", "running", n.runningTasks(), "stop_limit", time.Duration(n.cfg.StopLimit))
-			left := grace + reportPatience + time.Duration(n.cfg.StopLimit) - time.Since(began)
+			n.log.Info("waiting for tasks that are within their grace or are storing their files", "running", n.runningTasks(), "stop_limit", stopLimit)
+			left := grace + reportPatience + stopLimit - time.Since(began)
 			awaitFinishing(bounded, left, n.worker.Finishing)
 		}
 		if gaveUp := n.worker.GiveUpResults(); gaveUp {

@@ -66,6 +66,11 @@ func start(ctx context.Context, cfg Config, logger hclog.Logger, p parts) (_ *No
 	if err := n.applyEphemeral(); err != nil {
 		return nil, err
 	}
+	first, err := n.newOffer(cfg)
+	if err != nil {
+		return nil, err
+	}
+	n.offer.Store(first)
 	if n.folder.isWorker() {
 		if err := n.startWorkerOnly(ctx); err != nil {
 			return nil, err
@@ -305,12 +310,10 @@ func (n *Node) watchSocket() {
 	}
 }
 
-// newWorker makes what runs tasks here. The host may grow while the worker runs, which
-// refuses for good what it has no room for: so its capacity is asked for once.
+// newWorker makes what runs tasks here.
 func (n *Node) newWorker() {
-	n.offer = n.capacity()
 	n.worker = worker.New(worker.Config{
-		Node: fsm.NodeID(n.id), Incarnation: n.incarnation, Capacity: n.offer,
+		Node: fsm.NodeID(n.id), Incarnation: n.incarnation, Capacity: n.offer.Load().capacity,
 		Connect: n.connectWorker, Register: n.register, Executor: n.attempts(), Outputs: n.outputs,
 		Now: bootClock, Logger: n.log.Named("worker"), Registerer: n.registry,
 	})

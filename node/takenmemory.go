@@ -10,7 +10,7 @@ import (
 func (n *Node) takenMemory() int64 {
 	meminfo, _ := os.ReadFile("/proc/meminfo")                 // without it, nothing counts as taken
 	arcstats, _ := os.ReadFile("/proc/spl/kstat/zfs/arcstats") // only ZFS has it
-	return takenOf(meminfo, arcstats, n.offer.MemoryBytes, n.sandboxMemory)
+	return takenOf(meminfo, arcstats, n.offer.Load().capacity.MemoryBytes, n.sandboxMemory)
 }
 
 // zfsReclaimable returns what ZFS's cache gives up on demand. MemAvailable leaves that out.

@@ -30,7 +30,7 @@ func (n *Node) warmMax() int {
 	if w := n.cfg.Sandbox.WarmMax; w != 0 {
 		return max(0, w)
 	}
-	c := n.capacity()
+	c := n.offer.Load().capacity
 	if c.CPUMillis == 0 || c.MemoryBytes == 0 {
 		return 0 // takes no tasks
 	}

@@ -50,16 +50,14 @@ func (n *Node) serveWorkerClients() error {
 		respond(w, http.StatusOK, "application/json", map[string]any{"ready": true})
 	})
 	routes.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		respond(w, http.StatusForbidden, "application/problem+json", client.Problem{
-			Type: client.ProblemPrefix + client.CodeForbidden, Title: "Forbidden", Status: http.StatusForbidden,
-			Detail: "the socket of a worker-only node grants no cluster rights: use a server's socket, or --addr " + n.addr + " with a token and the CA pin",
-		})
+		respondProblem(w, http.StatusForbidden, client.CodeForbidden,
+			"the socket of a worker-only node grants no cluster rights: use a server's socket, or --addr "+n.addr+" with a token and the CA pin")
 	})
 	n.asked, n.endAll = context.WithCancel(context.WithoutCancel(n.ctx))
-	n.serveHTTP(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	n.serveHTTP(n.withOwnersRoutes(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		api.SetSecurityHeaders(w.Header())
 		routes.ServeHTTP(w, r)
-	}), n.unix)
+	})), n.unix)
 	n.serving.Go(func() { relay.ServeTCP(n.asked, n.tcp, n.serverAddrs) })
 	return nil
 }

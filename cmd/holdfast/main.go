@@ -49,6 +49,7 @@ var commands = runner.Commands{
 	{Group: runner.Node, Build: nodecmd.InitCmd},
 	{Group: runner.Node, Build: nodecmd.JoinCmd},
 	{Group: runner.Node, Build: nodecmd.StartCmd},
+	{Group: runner.Node, Build: nodecmd.ReloadCmd},
 	{Group: runner.Node, Build: nodecmd.LeaveCmd},
 	{Group: runner.Node, Build: nodecmd.DoctorCmd},
 	{Group: runner.Operate, Build: clustercmd.NodesCmd},

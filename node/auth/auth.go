@@ -185,12 +185,21 @@ func (a *Authenticator) expired(t Token) bool {
 }
 
 func (a *Authenticator) peer(ctx context.Context) (string, fsm.Role, error) {
+	principal, err := Owner(ctx, a.cfg.OwnerUID)
+	if err != nil {
+		return "", 0, err
+	}
+	return principal, fsm.RoleAdmin, nil
+}
+
+// Owner returns the principal of a caller on a Unix socket who is root or has the owner's user ID.
+func Owner(ctx context.Context, ownerUID uint32) (principal string, _ error) {
 	uid, ok := peerUID(ctx)
 	if !ok {
-		return "", 0, ErrMissing
+		return "", ErrMissing
 	}
-	if uid != 0 && uid != a.cfg.OwnerUID {
-		return "", 0, fmt.Errorf("%w: user %d is neither root nor the owner of the data directory; present a token", ErrUnknown, uid)
+	if uid != 0 && uid != ownerUID {
+		return "", fmt.Errorf("%w: user %d is neither root nor the owner of the data directory; present a token", ErrUnknown, uid)
 	}
-	return "local:" + strconv.FormatUint(uint64(uid), 10), fsm.RoleAdmin, nil
+	return "local:" + strconv.FormatUint(uint64(uid), 10), nil
 }

@@ -185,8 +185,8 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 	a.tolerance = cmp.Or(item.Tolerance, spec.Shape.Tolerance())
 	a.runTimeout = spec.Shape.RunTimeout
 	w.joinBatch(a, item.Follows)
-	if need := a.demand(); need.CPUMillis > w.cfg.Capacity.CPUMillis || need.MemoryBytes > w.cfg.Capacity.MemoryBytes {
-		w.finish(a, fsm.AttemptResult{Reason: fsm.EndStartFailed, Message: "the task needs more CPU or memory than this node has"})
+	if !w.capacity.covers(a.demand()) {
+		w.endTooLarge(a)
 		return
 	}
 	if len(w.live) == 0 && len(w.queue) == 0 {
@@ -383,6 +383,9 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 // the task has lost too many attempts. So the worker keeps it for a while.
 func (w *Worker) notStarted(ctx context.Context, a *attempt, err error) Exit {
 	exit := Exit{Reason: fsm.EndLost, Message: err.Error()}
+	if withdrawn, is := errors.AsType[*WithdrawnError](err); is {
+		return w.giveBackWithdrawn(ctx, a, withdrawn)
+	}
 	var refused *SpecError
 	switch {
 	case errors.As(err, &refused):

@@ -38,7 +38,9 @@ type Worker struct {
 	lease       time.Duration // as the last Welcome said
 	draining    bool
 	failing     time.Time // since when this host starts nothing; zero = the last start went well
-	free        Capacity
+	capacity    Capacity
+	largest     Capacity // that it has ever had
+	free        Capacity // negative after a lower offer
 	attempts    map[protocol.Key]*attempt
 	live        map[fsm.TaskID]*attempt // running here, superseded or not
 	queue       []*attempt              // waiting, in order of arrival
@@ -58,9 +60,10 @@ func New(cfg Config) *Worker {
 	return &Worker{
 		cfg: cfg, suspender: suspender, metrics: newMetrics(cfg.Registerer),
 		reportReady: make(chan struct{}, 1), watchFence: make(chan struct{}, 1), newLeader: make(chan struct{}, 1),
-		ctx:    context.Background(), // replaced by Run, before anything can start
-		giveUp: func() {},
-		free:   cfg.Capacity, attempts: map[protocol.Key]*attempt{}, live: map[fsm.TaskID]*attempt{},
+		ctx:      context.Background(), // replaced by Run, before anything can start
+		giveUp:   func() {},
+		capacity: cfg.Capacity, largest: cfg.Capacity,
+		free: cfg.Capacity, attempts: map[protocol.Key]*attempt{}, live: map[fsm.TaskID]*attempt{},
 		started: newHistory(remembered), idle: make(chan struct{}),
 	}
 }

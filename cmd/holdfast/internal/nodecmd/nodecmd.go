@@ -84,6 +84,7 @@ func Config(a *cli.App, f *pflag.FlagSet, n *Flags) (node.Config, error) {
 		cfg.Lasting = &lasting
 	}
 	cfg.Passphrase = func() (string, error) { return unsealPassphrase(a) }
+	cfg.Reread = func() (node.Config, error) { return Config(a, f, n) }
 	if cfg.Data, err = filepath.Abs(cfg.Data); err != nil {
 		return cfg, fmt.Errorf("find the data directory: %w", err)
 	}

@@ -163,6 +163,7 @@ Unless configured otherwise, root's commands find it through its socket:
 		if err := cfg.Sandbox.ValidateAccounts(); err != nil {
 			return cli.Usagef("%w", err)
 		}
+		cfg.Reread = rereadDev(a, c, cfg)
 		var user *devUser
 		if login {
 			if user, err = sudoUser(c.Context(), a, cfg); err != nil {
@@ -256,6 +257,23 @@ func devConfig(a *cli.App, c *cobra.Command, cfg node.Config, temporary bool) (n
 		}
 	}
 	return cfg, clean, nil
+}
+
+// rereadDev adds dev's defaults to a configuration that is read again, and what dev has chosen at its start.
+func rereadDev(a *cli.App, c *cobra.Command, started node.Config) func() (node.Config, error) {
+	return func() (node.Config, error) {
+		cfg, err := started.Reread()
+		if err != nil {
+			return cfg, err
+		}
+		cfg.Data, cfg.Sandbox.LocalAccount = started.Data, started.Sandbox.LocalAccount
+		given := cfg.Listen
+		cfg, _, err = devConfig(a, c, cfg, false)
+		if cfg.Listen != given || cfg.Listen == devAnyPort {
+			cfg.Listen = started.Listen
+		}
+		return cfg, err
+	}
 }
 
 func exists(path string) bool {

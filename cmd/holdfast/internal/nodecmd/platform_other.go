@@ -14,6 +14,7 @@ func DevCmd(*cli.App) *cobra.Command            { return cli.LinuxOnly("dev") }
 func InitCmd(*cli.App) *cobra.Command           { return cli.LinuxOnly("init") }
 func JoinCmd(*cli.App) *cobra.Command           { return cli.LinuxOnly("join") }
 func LeaveCmd(*cli.App) *cobra.Command          { return cli.LinuxOnly("leave") }
+func ReloadCmd(*cli.App) *cobra.Command         { return cli.LinuxOnly("reload") }
 func StartCmd(*cli.App) *cobra.Command          { return cli.LinuxOnly("start") }
 func sealEnableCmd(*cli.App) *cobra.Command     { return cli.LinuxOnly("enable") }
 func sealDisableCmd(*cli.App) *cobra.Command    { return cli.LinuxOnly("disable") }

@@ -77,8 +77,9 @@ func TestReferences(t *testing.T) {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	new(Flags).Add(flags)
 	variables := configVariables()
-	page := "[Configuration](../operate/configuration.md) explains where a node reads these. In the file, a key such as `log.level` is `level` below `log`.\n\n" +
-		"| key | variable | flag | default | description |\n|---|---|---|---|---|\n"
+	page := "[Configuration](../operate/configuration.md) explains where a node reads these. In the file, a key such as `log.level` is `level` below `log`.\n" +
+		"[`holdfast reload`](../operate/maintenance.md#change-a-setting) applies the keys that are marked.\n\n" +
+		"| key | variable | flag | default | reloads | description |\n|---|---|---|---|---|---|\n"
 	for _, key := range configKeys("", reflect.ValueOf(node.Defaults())) {
 		if key.tag.Get("doc") == "" {
 			t.Errorf("the key %s needs a doc tag", key.name)
@@ -87,7 +88,7 @@ func TestReferences(t *testing.T) {
 		if f := cmp.Or(flags.Lookup(name), flags.Lookup(strings.TrimSuffix(name, "s"))); f != nil {
 			shownFlag = "`--" + f.Name + "`"
 		}
-		page += docs.Row("`"+key.name+"`", variables[key.name], shownFlag, key.shownDefault(), key.tag.Get("doc"))
+		page += docs.Row("`"+key.name+"`", variables[key.name], shownFlag, key.shownDefault(), key.tag.Get("reload"), key.tag.Get("doc"))
 	}
 	if err := docs.CheckReference("../../../../docs/reference/node-configuration.md", "Node configuration reference", page, *updateReference); err != nil {
 		t.Error(err)

@@ -69,6 +69,14 @@ var DriversHook Hook = func(_ context.Context, a *Attempt) error {
 	return nil
 }
 
+// HoldsDevices reports whether a holder in the node's pool of devices stands for an attempt.
+func HoldsDevices(holder any, run worker.Run) bool {
+	if a, isAttempt := holder.(*Attempt); isAttempt {
+		return a.Key == run.Key
+	}
+	return holder == any(run.Batch)
+}
+
 func (a *Attempt) awaitDevices(ctx context.Context, advice fsm.UnitAdvice) (grant *devices.Grant, err error) {
 	var holder any = a
 	if a.Batch != nil { // its sandbox may outlive this attempt

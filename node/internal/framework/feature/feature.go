@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -18,7 +19,6 @@ import (
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/lib/devices"
 	"holdfast/node/internal/lib/diskspace"
-	"holdfast/node/internal/lib/outbound"
 	"holdfast/node/internal/lib/outcome"
 	"holdfast/node/internal/lib/transfer"
 	"holdfast/node/policy"
@@ -41,8 +41,8 @@ type Host struct {
 
 	// LocalAccount is the host account of those who use the node's socket, or nil.
 	LocalAccount *fsm.HostAccount
-	// OffersAccounts and CheckAccountGroups say whether sandbox.account_uids and account_check_groups are set.
-	OffersAccounts, CheckAccountGroups bool
+	// OffersAccounts says whether sandbox.account_uids is set.
+	OffersAccounts bool
 
 	// Outcomes takes the results of background work and of calls to outside services.
 	Outcomes *outcome.Tracker
@@ -75,9 +75,6 @@ type Host struct {
 	// Servers returns the IDs of servers to call, on any kind of node.
 	Servers func() []string
 
-	// Outbound must make every connection whose destination a non-admin can choose.
-	Outbound *outbound.Dialer
-
 	// CredentialHelpers are the names of Docker's credential helpers, by registry.
 	CredentialHelpers map[string]string
 
@@ -87,13 +84,11 @@ type Host struct {
 	// Devices are those that the node offers, or nil.
 	Devices *devices.Pool
 
-	// MemoryBytes is what the node offers to tasks.
+	// MemoryBytes is what the node offered to tasks at its start. It sizes budgets; see Offer for the current value.
 	MemoryBytes int64
-	// SandboxLimitBytes is where the kernel begins to kill sandboxes.
-	SandboxLimitBytes int64
 	// SandboxMemory returns what all sandboxes hold now, without the page cache.
 	SandboxMemory func() int64
-	// TakenMemory returns the part of MemoryBytes that other programs on the host use now.
+	// TakenMemory returns the part of the offered memory that other programs on the host use now.
 	TakenMemory func() int64
 	// Agent returns the program that new sandboxes on gVisor run. It is empty without gVisor.
 	Agent func() sandbox.AgentProgram
@@ -101,6 +96,7 @@ type Host struct {
 	BootGuest func(context.Context, sandbox.Spec) (*sandbox.Booted, error)
 	MaxSpares int
 
+	offer    *atomic.Pointer[Offer]
 	loops    []func(context.Context)
 	services map[Feature]any
 }

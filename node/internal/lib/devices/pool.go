@@ -28,7 +28,7 @@ const (
 var Offering = outcome.Define(outcome.Activity{
 	Code:    "device_withdrawn",
 	Summary: "Some devices{subjects} cannot be offered on {nodes}. Their other devices are not affected.",
-	Next:    "Run 'holdfast doctor devices' there. A device is offered again as soon as it is back; to give one up, restart the node without it.",
+	Next:    "Run 'holdfast doctor devices' there. A device is offered again as soon as it is back; to give one up, take it out of the configuration and run 'holdfast reload'.",
 })
 
 var startingCUDA = outcome.Define(outcome.Activity{
@@ -52,12 +52,12 @@ type Node struct {
 
 // Pool holds a node's units. A nil Pool has none.
 type Pool struct {
-	config    Config
-	offers    []offer
 	node      Node
 	abilities atomic.Pointer[[]string]
 
 	mu       sync.Mutex
+	config   Config
+	offers   []offer
 	leases   map[any]*lease       // by holder
 	released map[string]time.Time // by claim
 	seen     map[string]bool      // the names of all units since the node started
@@ -82,6 +82,34 @@ func NewPool(config Config, node Node) (*Pool, error) {
 	p.hasGPUs = slices.ContainsFunc(offers, offer.isForGPUs)
 	p.Refresh()
 	return p, nil
+}
+
+// Reconfigure offers other devices, and returns the holders that keep a unit which is no longer among them.
+// A nil Pool stays empty.
+func (p *Pool) Reconfigure(config Config) (holders []any, _ error) {
+	offers, err := config.offers()
+	if err != nil || p == nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	config.root = p.config.root
+	if !slices.Equal(offers, p.offers) {
+		p.hasGPUs = slices.ContainsFunc(offers, offer.isForGPUs)
+		p.seen, p.models = map[string]bool{}, nil
+	}
+	p.config, p.offers = config, offers
+	var claims []string
+	for _, s := range p.refresh() {
+		claims = append(claims, s.claims...)
+	}
+	isWithdrawn := func(claim string) bool { return !slices.Contains(claims, claim) }
+	for holder, l := range p.leases {
+		if slices.ContainsFunc(l.grant.Devices.Claims, isWithdrawn) {
+			holders = append(holders, holder)
+		}
+	}
+	return holders, nil
 }
 
 // Run follows the devices until ctx ends.

@@ -149,3 +149,21 @@ func TestReserveOutlastsTheGPUs(t *testing.T) {
 		}
 	}
 }
+
+func TestReconfiguredPoolLeavesAWithdrawnUnitToItsHolder(t *testing.T) {
+	m := newMachine(t, "dev/a", "dev/b")
+	p := m.pool("gpu=ROOT/dev/a")
+	_, release, err := p.Take("holder", "gpu=1", fsm.UnitAdvice{})
+	m.must(err)
+	for offer, keeps := range map[string]bool{"gpu=ROOT/dev/b": true, "gpu=ROOT/dev/?": false} {
+		holders, err := p.Reconfigure(Config{Offers: []string{m.expand(offer)}})
+		if err != nil || slices.Contains(holders, "holder") != keeps {
+			t.Errorf("with %s, the holders of withdrawn units are %v (%v)", offer, holders, err)
+		}
+		wantBusy(t, p, "gpu=2")
+	}
+	_, err = p.Reconfigure(Config{})
+	m.must(err)
+	release()
+	m.want(p, "") // and nothing is reported as gone
+}

@@ -307,7 +307,9 @@ func missingIsolationControls(t *testing.T, c *cluster, fails failsFunc, withSet
 	fails("certificates", "expires on", rewriteResponse("/v1/ca", `(expires_at":")[\d-]+`, "${1}"+time.Now().AddDate(0, 0, 3).Format(time.DateOnly)))
 	fails("content-backup", "no backup", grade.Weakness{})
 	fails("redundancy", "LOST", rewriteResponse("GET /v1/cluster$", `("under_replicated":\d+,"unavailable":\d+,"lost":)0`, "${1}1"))
-	fails("node-options", "/etc", grade.Weakness{Node: func(l *grade.Local) { l.Options.Paths = []string{"/etc"} }})
+	fails("node-options", "/etc", grade.Weakness{Node: func(l *grade.Local) {
+		l.Options = func() grade.NodeOptions { return grade.NodeOptions{Paths: []string{"/etc"}} }
+	}})
 	must(c.Admin.SetPolicy(t.Context(), `permit (principal, action, resource);`))
 	fails("policy", "any submitter", grade.Weakness{})
 	c.Token(t, "admin")

@@ -41,9 +41,7 @@ func attachEcho(_ context.Context, a *attempt.Attempt) error {
 		defer os.Remove(caFile.Name())
 		defer caFile.Close()
 		must(caFile.Write(caPEM))
-		host := *a.Host
-		host.Outbound = must(outbound.New(outbound.Config{Proxy: url, ProxyResolves: true, CAFile: caFile.Name()}))
-		a.Host = &host
+		a.Host = a.Host.WithOutbound(must(outbound.New(outbound.Config{Proxy: url, ProxyResolves: true, CAFile: caFile.Name()})))
 	})
 }
 

@@ -41,7 +41,7 @@ type Local struct {
 	Metrics  prometheus.Gatherer
 	AuditDir string
 	AuditKey []byte
-	Options  NodeOptions
+	Options  func() NodeOptions
 	// Prove repeats the isolation proof. It is empty on a node that runs no tasks.
 	Prove func(context.Context) (sandbox.Proof, error)
 	// Join presents a token to this node, and returns the admitted ID or the refusal's
@@ -155,7 +155,7 @@ func (s *Service) inspect(ctx context.Context, q inspection) verdict {
 		case "peers":
 			return s.inspectPeers(ctx)
 		case "options":
-			return s.local.Options.inspect()
+			return s.local.Options().inspect()
 		case "audit":
 			return s.inspectAudit(ctx)
 		case "canary":

@@ -42,7 +42,7 @@ type Service struct {
 // Feature gives access to a node's Service.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	s := &Service{host: h, watched: map[string]*binding{}}
-	if h.OffersAccounts && !h.CheckAccountGroups {
+	if h.OffersAccounts {
 		h.Every(watchEvery, "compare host groups", s.compare)
 	}
 	return s, nil
@@ -56,7 +56,7 @@ func Hook(ctx context.Context, a *attempt.Attempt) error {
 	}
 	s, principal := Feature.Of(a.Host), a.Spec.RunAs.Principal
 	s.names.addTo(ctx, account, a.Host.Now())
-	if !a.Host.CheckAccountGroups {
+	if !a.Host.Offer().CheckAccountGroups {
 		if a.Host.WorkerOnly() {
 			s.watch(principal, &a.Spec.RunAs.Account)
 		}

@@ -76,6 +76,10 @@ func (s *Service) bindings() []*binding {
 
 // compare looks up the account that has waited longest, and reports all that is known to be stale.
 func (s *Service) compare(ctx context.Context) error {
+	if s.host.Offer().CheckAccountGroups { // then no task keeps such a group
+		s.host.Outcomes.Retain(Stale)
+		return nil
+	}
 	all := s.bindings()
 	if len(all) > 0 {
 		next := slices.MinFunc(all, func(a, b *binding) int { return a.checkedAt.Compare(b.checkedAt) })

@@ -112,7 +112,7 @@ func (s *Server) fetch(ctx context.Context, id string, m *metadata) error {
 		return err
 	}
 	req.Close = true
-	resp, err := s.host.Outbound.Transport().RoundTrip(req)
+	resp, err := s.host.Outbound().Transport().RoundTrip(req)
 	if err != nil {
 		return err
 	}

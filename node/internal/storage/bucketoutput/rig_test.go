@@ -18,6 +18,7 @@ import (
 	"holdfast/client/bucket/buckettest"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
+	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/statetest"
 	"holdfast/node/internal/lib/outbound"
 	"holdfast/node/internal/storage/urlinput"
@@ -64,7 +65,7 @@ func newRig(t *testing.T) *rig {
 	t.Cleanup(server.Close)
 
 	h := r.state.Host()
-	h.Outbound = must(outbound.New(outbound.Config{Allow: []string{"127.0.0.1/32"}}))(t)
+	h.SetOffer(feature.Offer{Outbound: must(outbound.New(outbound.Config{Allow: []string{"127.0.0.1/32"}}))(t)})
 	r.admittedBy = h.ClusterID
 	h.Propose = r.apply
 	if err := h.Build(urlinput.HostsFeature, urlinput.Feature, Feature, Sender); err != nil {

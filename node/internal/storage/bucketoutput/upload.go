@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +19,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/lib/outbound"
 	"holdfast/node/internal/lib/share"
 	"holdfast/node/internal/lib/transfer"
 	"holdfast/node/internal/storage/blobs"
@@ -51,13 +51,13 @@ const (
 
 // sender is a node's means to send parts.
 type sender struct {
-	transport *http.Transport
+	transport *outbound.FollowingTransport
 	parts     *share.Pool
 }
 
 // Sender is the feature that workers need.
 var Sender = feature.DefineEverywhere(func(h *feature.Host) (*sender, error) {
-	s := &sender{urlinput.NewTransport(h.Outbound), share.NewPool("uploads to buckets", nodeParts)}
+	s := &sender{urlinput.NewTransport(h), share.NewPool("uploads to buckets", nodeParts)}
 	h.Go(func(ctx context.Context) {
 		<-ctx.Done()
 		s.transport.CloseIdleConnections()

@@ -57,11 +57,12 @@ func (s *Service) withRegistry(ctx context.Context, namespace string, image *fsm
 	if err != nil {
 		return err
 	}
-	secure, err := s.host.Outbound.WithEnvironment(httpproxy.FromEnvironment())
+	dialer := s.host.Outbound()
+	secure, err := dialer.WithEnvironment(httpproxy.FromEnvironment())
 	if err != nil {
 		s.host.Log.Warn("image pulls ignore the proxy in the environment", "error", err)
 	}
-	t := newGuard(mirror, secure, s.host.Outbound)
+	t := newGuard(mirror, secure, dialer)
 	defer t.close()
 
 	var options []name.Option

@@ -100,7 +100,7 @@ func startRegistry(t *testing.T) (*testRegistry, *Service) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	return r, &Service{host: &feature.Host{Log: hclog.NewNullLogger(), Outbound: dialer}, downloads: &downloads{dir: dir, disk: diskspace.New(dir)}}
+	return r, &Service{host: (&feature.Host{Log: hclog.NewNullLogger()}).WithOutbound(dialer), downloads: &downloads{dir: dir, disk: diskspace.New(dir)}}
 }
 
 func TestLayersAreSharedAndResumed(t *testing.T) {

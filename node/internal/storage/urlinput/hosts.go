@@ -26,7 +26,7 @@ const (
 
 // Hosts is what all of a node's lookups and downloads share.
 type Hosts struct {
-	transport *http.Transport
+	transport *outbound.FollowingTransport
 	pacers    *lru.Cache[pacedHost, *s3.Pacer]
 	downloads sync.Map // *download by Target.Key, while it runs
 }
@@ -37,11 +37,11 @@ type pacedHost struct{ host, namespace, bucket string }
 
 // HostsFeature provides Hosts on every node.
 var HostsFeature = feature.DefineEverywhere(func(h *feature.Host) (*Hosts, error) {
-	if _, err := h.Outbound.WithEnvironment(httpproxy.FromEnvironment()); err != nil {
+	if _, err := h.Outbound().WithEnvironment(httpproxy.FromEnvironment()); err != nil {
 		h.Log.Warn("inputs from URLs ignore the proxy in the environment", "error", err)
 	}
 	pacers, err := lru.New[pacedHost, *s3.Pacer](maxPacers)
-	hosts := &Hosts{transport: newTransport(h.Outbound), pacers: pacers}
+	hosts := &Hosts{transport: NewTransport(h), pacers: pacers}
 	h.Go(func(ctx context.Context) {
 		<-ctx.Done()
 		hosts.transport.CloseIdleConnections()

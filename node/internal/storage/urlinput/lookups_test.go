@@ -15,6 +15,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/problem"
+	"holdfast/node/internal/lib/outbound"
 )
 
 func sheet(host *site, dir string, rows int) (remotes []*fsm.Remote) {
@@ -129,7 +130,8 @@ func TestFailedLookupIsRepeated(t *testing.T) {
 func TestHostThatIsDownIsNotWaitedFor(t *testing.T) {
 	r := newRig(t)
 	synctest.Test(t, func(t *testing.T) {
-		r.hosts.transport.DialTLSContext = func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("connection refused") }
+		refuse := func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("connection refused") }
+		r.hosts.transport.Build = func(*outbound.Dialer) *http.Transport { return &http.Transport{DialTLSContext: refuse} }
 		p, began := r.pinner(), time.Now()
 		p.Submission = "key"
 		err := problem.From(p.LookUp(t.Context(), []*fsm.Remote{{URL: "https://host.test/f"}}))

@@ -21,6 +21,7 @@ import (
 	"holdfast/client/poll"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
+	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/framework/statetest"
 	"holdfast/node/internal/lib/outbound"
@@ -53,7 +54,8 @@ func newRigAt(t *testing.T, level uint32) *rig {
 	r.must(os.WriteFile(caFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: sample.Certificate().Raw}), 0o600))
 	h := r.state.AuditedHost()
 	var err error
-	h.Outbound, err = outbound.New(outbound.Config{Allow: []string{"127.0.0.1/32"}, CAFile: caFile})
+	dialer, err := outbound.New(outbound.Config{Allow: []string{"127.0.0.1/32"}, CAFile: caFile})
+	h.SetOffer(feature.Offer{Outbound: dialer})
 	r.must(err)
 	r.must(h.Build(events.Feature, secrets.Feature, HostsFeature, Feature))
 	r.Service = Feature.Of(h)

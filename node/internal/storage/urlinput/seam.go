@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net/http"
 
 	"github.com/minio/minio-go/v7"
 
 	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/lib/outbound"
 	"holdfast/node/internal/lib/share"
 )
@@ -33,7 +33,9 @@ func IsChanged(err error) bool { return errors.Is(err, errChanged) }
 func WithoutURL(err error) error { return withoutURL(err) }
 
 // NewTransport returns one for a worker's signed links.
-func NewTransport(dialer *outbound.Dialer) *http.Transport { return newTransport(dialer) }
+func NewTransport(h *feature.Host) *outbound.FollowingTransport {
+	return &outbound.FollowingTransport{Current: h.Outbound, Build: newTransport}
+}
 
 // OpenBucket finds the namespace's key for a bucket, asks the policy, and returns a client.
 func (p *Pinner) OpenBucket(bucket string) (*s3.Bucket, fsm.RemoteAccess, error) {

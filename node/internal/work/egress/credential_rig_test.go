@@ -47,7 +47,7 @@ func newServer(t *testing.T) *server {
 	s.cert, s.ca = s.newCertificate()
 	caFile := filepath.Join(t.TempDir(), "ca.pem")
 	s.ok(os.WriteFile(caFile, s.ca, 0o600))
-	s.host.Outbound = must(outbound.New(outbound.Config{Allow: []string{"127.0.0.1/32"}, CAFile: caFile}))
+	s.host.SetOffer(feature.Offer{Outbound: must(outbound.New(outbound.Config{Allow: []string{"127.0.0.1/32"}, CAFile: caFile}))})
 	return s
 }
 

@@ -100,7 +100,7 @@ func (p *proxy) openDirect(dialled netip.AddrPort) (d direct, err error) {
 
 // probe finds out whether a target is up, if its requests go through a pool of connections.
 func (p *proxy) probe(target outbound.Pattern) error {
-	dialer := p.attempt.Host.Outbound
+	dialer := p.dialer
 	forwarded := p.injectorOf(target) == nil && dialer.Proxies(target) // only a request would tell
 	if forwarded || p.grants.connectedTo(target) {
 		return nil

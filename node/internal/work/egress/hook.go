@@ -129,7 +129,7 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	if err != nil {
 		return err
 	}
-	if err := p.trust(slices.Concat(ca, certificatesOnly(a.Host.Outbound.ExtraCAs))); err != nil {
+	if err := p.trust(slices.Concat(ca, certificatesOnly(p.dialer.ExtraCAs))); err != nil {
 		return err
 	}
 	p.setProxyVariables()

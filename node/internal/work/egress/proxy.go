@@ -77,6 +77,7 @@ type proxy struct {
 	handshakePace *rate.Limiter
 	recheck       rate.Sometimes // of the byte limit
 
+	dialer        *outbound.Dialer // as of its start
 	pending       pendingFlows
 	server        *http.Server
 	incoming      chan net.Conn // for that server
@@ -90,9 +91,9 @@ type proxy struct {
 
 // newProxy returns a proxy that needs setLimits.
 func newProxy(a *attempt.Attempt, shares shares) *proxy {
-	dialer := a.Host.Outbound
+	dialer := a.Host.Outbound()
 	p := &proxy{
-		attempt: a, injectors: map[outbound.Pattern]*injector{}, started: make(chan struct{}), incoming: make(chan net.Conn),
+		attempt: a, dialer: dialer, injectors: map[outbound.Pattern]*injector{}, started: make(chan struct{}), incoming: make(chan net.Conn),
 		pool: shares.connections, windows: shares.windows, replays: shares.replays, namespace: fsm.NamespaceName(a.Spec.Shape.Namespace),
 		meter: newMeter(0), slotWait: maxSlotWait, senders: semaphore.NewWeighted(allSenders), recheck: rate.Sometimes{Interval: time.Second},
 		pace:          rate.NewLimiter(operationsPerSecond, operationsPerSecond),
@@ -290,7 +291,7 @@ func (p *proxy) outlastHalfClose(request context.Context, tunnel *tunnelConn) (c
 type uninjected struct{ p *proxy }
 
 func (u uninjected) RoundTrip(r *http.Request) (*http.Response, error) {
-	if u.p.attempt.Host.Outbound.Forwards(r) {
+	if u.p.dialer.Forwards(r) {
 		return u.p.forwarder.RoundTrip(r)
 	}
 	return u.p.plain.RoundTrip(r)

@@ -47,7 +47,7 @@ func proxyFor(t testing.TB, hosts string) *proxy { return proxyWith(t, hosts, ou
 
 func proxyWith(t testing.TB, hosts string, config outbound.Config) *proxy {
 	config.Allow = []string{"127.0.0.1/32"}
-	host := &feature.Host{Log: hclog.NewNullLogger(), Outbound: must(outbound.New(config))}
+	host := (&feature.Host{Log: hclog.NewNullLogger()}).WithOutbound(must(outbound.New(config)))
 	p := newProxy(&attempt.Attempt{Run: worker.Run{Spec: &fsm.Spec{}}, Host: host}, newShares(1000, 1))
 	limits := terms{Connections: 128, Bytes: 1 << 30}
 	p.fetchTerms = func(context.Context) (terms, error) { return terms{}, errors.New("no server") }

@@ -57,7 +57,7 @@ func (p *proxy) openTunnel(target outbound.Pattern) (*meteredConn, error) {
 	if p.servesHTTP(target) {
 		return nil, nil
 	}
-	return p.dial(p.ctx, p.attempt.Host.Outbound, target.String())
+	return p.dial(p.ctx, p.dialer, target.String())
 }
 
 // relay joins the task's connection to what openTunnel returned, and takes over both.

@@ -25,7 +25,8 @@ var errSacrificed = errors.New("its node ran out of memory before they were save
 // guardMemory stops workspaces at once when all sandboxes together near their limit. It
 // returns how soon that could happen.
 func (s *Service) guardMemory(now time.Time) time.Duration {
-	offer, used := s.host.MemoryBytes, s.host.SandboxMemory()
+	offered := s.host.Offer()
+	offer, used := offered.MemoryBytes, s.host.SandboxMemory()
 	spare := offer + offer/urgentPart - used
 	if spare >= 0 {
 		s.endThrottling()
@@ -35,7 +36,7 @@ func (s *Service) guardMemory(now time.Time) time.Duration {
 	running := s.observeAll(now)
 	available := s.availableMemory()
 	s.reclaimMemory(available, now, true)
-	headroom := s.host.SandboxLimitBytes - offer
+	headroom := offered.SandboxLimitBytes - offer
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,5 +104,5 @@ func (s *Service) reclaimMemory(available int64, now time.Time, urgent bool) (st
 
 // availableMemory is what ordinary tasks have not reserved, and other programs have not taken.
 func (s *Service) availableMemory() int64 {
-	return s.host.MemoryBytes - s.sessions.ReservedMemory() - s.host.TakenMemory()
+	return s.host.Offer().MemoryBytes - s.sessions.ReservedMemory() - s.host.TakenMemory()
 }

@@ -52,7 +52,7 @@ func (in *instance) pressure() pressure.Workspace {
 
 // pressure describes the node. The caller holds mu.
 func (s *Service) pressure(available int64, now time.Time) pressure.Node {
-	n := pressure.Node{Available: available, Offer: s.host.MemoryBytes, Now: now, AdmittedAt: s.admittedAt}
+	n := pressure.Node{Available: available, Offer: s.host.Offer().MemoryBytes, Now: now, AdmittedAt: s.admittedAt}
 	for in := range s.starting {
 		n.Workspaces = append(n.Workspaces, in.pressure())
 	}
@@ -78,7 +78,7 @@ func (s *Service) awaitMemory(ctx context.Context, in *instance) error {
 	in.step(lifecycle.Opened{})
 	s.mu.Unlock()
 	why := "it waits for memory on its node"
-	if s.sessions.ReservedMemory() > s.host.MemoryBytes/2 {
+	if s.sessions.ReservedMemory() > s.host.Offer().MemoryBytes/2 {
 		why += ReservedByTasks
 	}
 	defer in.Show(func(status *attempt.Status) { status.Wait(client.WaitCapacity, "", why) })()
@@ -105,7 +105,7 @@ func (s *Service) tryStart(in *instance) (admitted bool, err error) {
 	fits := wanted <= pressure.PartOf(available, pressure.StartShare)
 	s.mu.Unlock()
 	stopping := s.reclaimMemory(available, now, false)
-	if stopping && wanted > s.host.MemoryBytes { // going ahead would cost them their grace
+	if stopping && wanted > s.host.Offer().MemoryBytes { // going ahead would cost them their grace
 		return false, nil
 	}
 	if !fits {

@@ -1,0 +1,180 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"holdfast/node/internal/framework/attempt"
+	"holdfast/node/worker"
+)
+
+// This file applies a changed configuration to a running node. The tag reload marks the keys of Config that allow it.
+
+// announceTimeout is how long a reload waits for the cluster to learn of it. That outlasts an election.
+const announceTimeout = 10 * time.Second
+
+// ErrNotReloaded is in the error of a reload that has changed nothing, because of what the configuration says.
+var ErrNotReloaded = errors.New("nothing was reloaded")
+
+// ReloadResult is what a reload has done.
+type ReloadResult struct {
+	NodeID      string   `json:"node_id"`
+	Changed     []string `json:"changed"` // keys
+	CPUMillis   int64    `json:"cpu_millis"`
+	MemoryBytes int64    `json:"memory_bytes"`
+	// Announced is false while the node cannot reach a leader. It keeps trying.
+	Announced bool          `json:"announced"`
+	Keeping   []KeptFeature `json:"keeping,omitempty"`
+}
+
+// KeptFeature is something that the node has withdrawn, and that a running task keeps until it ends.
+type KeptFeature struct {
+	Task      string `json:"task"`
+	Workspace string `json:"workspace,omitempty"`
+	What      string `json:"what"`
+}
+
+// Reload reads the configuration again with its Reread, and applies all changes or none. It ends no work.
+func (n *Node) Reload(ctx context.Context) (*ReloadResult, error) {
+	return n.reload(ctx, "node:"+n.id)
+}
+
+func (n *Node) reload(ctx context.Context, principal string) (*ReloadResult, error) {
+	n.reloading.Lock()
+	defer n.reloading.Unlock()
+	before := n.offer.Load()
+	next, changed, err := n.prepareReload(before)
+	if err != nil {
+		n.audit.Note(principal, "", "reload-node", n.id, "invalid")
+		return nil, fmt.Errorf("%w: %w", ErrNotReloaded, err)
+	}
+	withdrawnFrom, err := n.devices.Reconfigure(next.cfg.Sandbox.deviceConfig()) // only this can fail, so it comes first
+	if err != nil {
+		return nil, fmt.Errorf("%w: sandbox.devices: %w", ErrNotReloaded, err)
+	}
+	n.offer.Store(next)
+	n.worker.SetCapacity(next.capacity)
+	n.publishOffer()
+	if next.cfg.Log.Level != before.cfg.Log.Level {
+		n.log.SetLevel(hclog.LevelFromString(next.cfg.Log.Level))
+	}
+	n.audit.Note(principal, "", "reload-node", strings.Join(append([]string{n.id}, changed...), " "), "ok")
+	n.log.Info("reloaded the configuration", "changed", changed)
+
+	result := &ReloadResult{NodeID: n.id, Changed: changed, CPUMillis: next.capacity.CPUMillis, MemoryBytes: next.capacity.MemoryBytes}
+	for _, run := range n.worker.Runs() {
+		for _, what := range withdrawn(run, next, changed, withdrawnFrom) {
+			result.Keeping = append(result.Keeping, KeptFeature{Task: run.Key.Task.String(), Workspace: run.Spec.Workspace, What: what})
+		}
+	}
+	result.Announced = n.announce(ctx)
+	return result, nil
+}
+
+// prepareReload returns the new offer, and the keys that differ from the current one's.
+func (n *Node) prepareReload(before *offer) (next *offer, changed []string, _ error) {
+	switch {
+	case n.cfg.Reread == nil:
+		return nil, nil, errors.New("this node was not started from a configuration that it can read again")
+	case n.draining.Load() || n.ctx.Err() != nil:
+		return nil, nil, errors.New("the node is stopping, and reads its configuration at its next start")
+	case n.audit.Err() != nil:
+		return nil, nil, fmt.Errorf("the audit log cannot be written: %w", n.audit.Err())
+	}
+	cfg, err := n.cfg.Reread()
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := cfg.Validate(); err != nil {
+		return nil, nil, fmt.Errorf("the configuration is not valid:\n%w", err)
+	}
+	if next, err = n.newOffer(cfg); err != nil {
+		return nil, nil, err
+	}
+	changed, fixed := compareKeys("", reflect.ValueOf(before.cfg), reflect.ValueOf(cfg))
+	if fixed = append(fixed, n.fixedAtStart(next)...); len(fixed) > 0 {
+		return nil, nil, fmt.Errorf("these changes need a restart: %s\n"+
+			"Undo them and reload again, or replace the worker, which ends no work: see docs/operate/maintenance.md#replace-a-worker", strings.Join(fixed, ", "))
+	}
+	return next, changed, nil
+}
+
+// compareKeys returns the keys that differ in two sections of a Config, by whether they reload.
+func compareKeys(prefix string, old, new reflect.Value) (reloaded, fixed []string) {
+	reloaded = []string{}
+	for i := range old.NumField() {
+		tag, was, is := old.Type().Field(i).Tag, old.Field(i), new.Field(i)
+		name, _, _ := strings.Cut(tag.Get("yaml"), ",")
+		switch {
+		case name == "" || name == "-":
+		case was.Kind() == reflect.Struct:
+			some, others := compareKeys(prefix+name+".", was, is)
+			reloaded, fixed = append(reloaded, some...), append(fixed, others...)
+		case isEmptyList(was) && isEmptyList(is), reflect.DeepEqual(was.Interface(), is.Interface()):
+		case tag.Get("reload") == "yes":
+			reloaded = append(reloaded, prefix+name)
+		default:
+			fixed = append(fixed, prefix+name)
+		}
+	}
+	return reloaded, fixed
+}
+
+func isEmptyList(v reflect.Value) bool {
+	return (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
+}
+
+// fixedAtStart names the values of reloadable keys for which the sandboxes would have had to be prepared.
+func (n *Node) fixedAtStart(next *offer) (fixed []string) {
+	if n.devices == nil && len(next.cfg.Sandbox.Devices) > 0 {
+		fixed = append(fixed, "sandbox.devices (the node's first device)")
+	}
+	for _, user := range next.host.Users() {
+		if !slices.Contains(n.hostUsers, user) {
+			return append(fixed, "sandbox.paths (a new user= or group=)")
+		}
+	}
+	return fixed
+}
+
+// withdrawn describes what an attempt has that the node no longer offers. holders are those of withdrawn devices.
+func withdrawn(run worker.Run, next *offer, changed []string, holders []any) (kept []string) {
+	for i, mount := range run.Spec.Mounts {
+		one := *run.Spec
+		one.Mounts = run.Spec.Mounts[i : i+1]
+		if _, err := next.host.Mounts(&one); err != nil {
+			kept = append(kept, "the mount "+mount.Source)
+		}
+	}
+	if slices.ContainsFunc(holders, func(holder any) bool { return attempt.HoldsDevices(holder, run) }) {
+		kept = append(kept, "its devices")
+	}
+	isEgress := func(key string) bool { return strings.HasPrefix(key, "sandbox.egress_") }
+	if slices.ContainsFunc(changed, isEgress) && (len(run.Spec.AllowHosts) > 0 || run.Spec.Workspace != "") {
+		kept = append(kept, "its earlier settings for egress")
+	}
+	return kept
+}
+
+// announce reports whether the cluster has the node's description in time. If not, the node keeps trying.
+func (n *Node) announce(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
+	defer cancel()
+	select {
+	case <-n.proved: // until then, the node would register as one that cannot isolate
+	case <-ctx.Done():
+		return false
+	}
+	err := n.register(ctx)
+	if err != nil {
+		n.checks.Changed()
+	}
+	return err == nil
+}
