@@ -145,7 +145,7 @@ var cliParts = map[string][]string{
 	"runner":  {"cli", "clispec"},
 
 	// Groups of commands.
-	"accesscmd":    {"cli"},
+	"accesscmd":    {"cli", "clustercmd"},
 	"agentcmd":     {"accesscmd", "cli"},
 	"backupcmd":    {"cli", "nodecmd", "workspacecmd"},
 	"chaoscmd":     {"cli", "nodecmd"},

@@ -34,7 +34,11 @@ type Node struct {
 
 	Ephemeral bool `json:"ephemeral,omitempty" doc:"A worker that leaves the cluster when it stops, and is removed when it stays lost"`
 
-	ExitWaitsFor *WaitReason `json:"exit_waits_for,omitempty" doc:"What keeps an ephemeral worker from its idle exit; only when one node is read"`
+	Replaces   string `json:"replaces,omitempty" doc:"The ID of its predecessor on its host, whose work counts against its capacity"`
+	ReplacedBy string `json:"replaced_by,omitempty" doc:"The ID of its successor"`
+	Retiring   bool   `json:"retiring,omitempty" doc:"Its successor has started, so it takes no new work; its state is cordoned"`
+
+	ExitWaitsFor *WaitReason `json:"exit_waits_for,omitempty" doc:"What keeps an ephemeral worker from its idle exit, or a retiring one in the cluster; only when one node is read"`
 
 	UnsavedWorkspaces []UnsavedWorkspace `json:"unsaved_workspaces,omitempty" doc:"Workspaces that may have files only on this node; left out of lists"`
 
@@ -74,6 +78,8 @@ type ClusterStatus struct {
 	CAPin        string   `json:"ca_pin" doc:"SHA-256 of the cluster CA's public key"`
 	StateHash    string   `json:"state_hash,omitempty" doc:"Hash of the state at index; only if asked for"`
 
+	Retiring []Retirement `json:"retiring,omitempty" doc:"The nodes that are being replaced"`
+
 	Redundancy *Redundancy `json:"redundancy,omitempty" doc:"Of the stored files; absent until the leader has counted the copies"`
 
 	Bucket *BucketStatus `json:"bucket,omitempty" doc:"Absent unless files are stored in S3"`
@@ -103,6 +109,7 @@ type Token struct {
 	ExpiresAt *time.Time `json:"expires_at,omitempty"`
 	UsesLeft  *int       `json:"uses_left,omitempty" doc:"Join tokens: nodes that may still join"`
 	Ephemeral bool       `json:"ephemeral,omitempty" doc:"It admits ephemeral workers"`
+	Replaces  string     `json:"replaces,omitempty" doc:"The ID of the node whose successor it admits"`
 
 	Namespace     string             `json:"namespace,omitempty" doc:"The only namespace that the token reaches"`
 	Restrictions  *TokenRestrictions `json:"restrictions,omitempty"`
@@ -127,6 +134,8 @@ type TokenRequest struct {
 	Uses int      `json:"uses,omitempty" minimum:"0" maximum:"10000" doc:"Join tokens: how many nodes may join; default 1, or any number if ephemeral"`
 
 	Ephemeral bool `json:"ephemeral,omitempty" doc:"With role worker: its workers leave the cluster when they stop, and are removed when they stay lost"`
+
+	Replaces string `json:"replaces,omitempty" maxLength:"128" doc:"With role worker: the ID of a node on the new worker's host, which finishes its work and leaves"`
 
 	JoinAddr string `json:"join_addr,omitempty" maxLength:"255" doc:"Join tokens: a host:port whose name resolves to the servers, in place of their current addresses"`
 

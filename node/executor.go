@@ -240,19 +240,12 @@ func (n *Node) startSandboxes() error {
 		close(n.proved)
 		return nil
 	}
-	host := n.offer.Load().host
-	n.hostUsers = host.Users()
-	accountUIDs, accountGIDs := host.AccountIDs()
-	name := n.cfg.Cgroup
-	if name == "" {
-		name = n.id[:12] // several nodes may share a host
+	config := n.sandboxConfig()
+	if err := n.folder.checkBesidePredecessor(config.UserIDs()); err != nil {
+		return err
 	}
-	warm := n.warmMax()
-	rt, err := sandbox.New(n.cfg.Sandbox.withUIDs(sandbox.Config{
-		CgroupParent: name, Warm: min(1, warm), WarmMax: warm, Root: n.cfg.Sandbox.Root, Etc: n.cfg.Sandbox.Etc, AllowMissing: n.cfg.Sandbox.AllowMissing,
-		HostUsers: n.hostUsers, AccountUIDs: accountUIDs, AccountGIDs: accountGIDs,
-		Devices: len(n.cfg.Sandbox.Devices) > 0 || n.cfg.Sandbox.AccountContainers, Logger: n.log.Named("sandbox"),
-	}))
+	n.hostUsers = config.HostUsers
+	rt, err := sandbox.New(config)
 	if err != nil {
 		return fmt.Errorf("prepare sandboxes: %w", err)
 	}
@@ -270,6 +263,17 @@ func (n *Node) startSandboxes() error {
 		return err
 	}
 	return n.offerDevices()
+}
+
+func (n *Node) sandboxConfig() sandbox.Config {
+	c, host, warm := n.cfg.Sandbox, n.offer.Load().host, n.warmMax()
+	accountUIDs, accountGIDs := host.AccountIDs()
+	return c.withUIDs(sandbox.Config{
+		CgroupParent: cmp.Or(n.cfg.Cgroup, n.id[:12]), // several nodes may share a host
+		Warm:         min(1, warm), WarmMax: warm, Root: c.Root, Etc: c.Etc, AllowMissing: c.AllowMissing,
+		HostUsers: host.Users(), AccountUIDs: accountUIDs, AccountGIDs: accountGIDs,
+		Devices: len(c.Devices) > 0 || c.AccountContainers, Logger: n.log.Named("sandbox"),
+	})
 }
 
 // tellWeaker records what this node's sandboxes do without: that is an event

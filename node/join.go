@@ -138,6 +138,9 @@ func enrol(cfg Config, level uint32, pin string, ask func(joinRequest) (*joinAns
 	if err := f.markEphemeral(answer.Ephemeral); err != nil {
 		return nil, err
 	}
+	if err := f.savePredecessor(answer.PredecessorUIDs); err != nil {
+		return nil, err
+	}
 	if !pki.IsWorker(creds.set.Peer.Leaf) {
 		if err := writePrivate(f.copyingMark(), nil); err != nil {
 			return nil, err

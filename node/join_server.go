@@ -172,7 +172,13 @@ func (n *Node) admit(ctx context.Context, q *joinRequest, c fsm.AdmitNode, sourc
 		return refuse("internal", "%v", err), id
 	}
 	member, _ := n.state.Node(c.Node)
-	return joinAnswer{Cert: b.Chains[0].Leaf, CACert: b.Chains[0].CA, Bundle: b.IfRotated(), Peers: n.knownPeers(), Ephemeral: member.Ephemeral}, id
+	uids, err := n.userIDsOf(ctx, member.Predecessor)
+	if err != nil {
+		return refuse("unavailable", "the node that this one replaces does not respond (%v): start it, and run the same command again", err), id
+	}
+	return joinAnswer{
+		Cert: b.Chains[0].Leaf, CACert: b.Chains[0].CA, Bundle: b.IfRotated(), Peers: n.knownPeers(), Ephemeral: member.Ephemeral, PredecessorUIDs: uids,
+	}, id
 }
 
 // knownPeers is every server's address, this node's included.

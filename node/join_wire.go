@@ -3,6 +3,7 @@ package node
 import (
 	"holdfast/node/internal/lib/formation"
 	"holdfast/node/internal/security/certs"
+	"holdfast/sandbox"
 )
 
 // joinRequest is what a new node sends on its one stream of class join. Its
@@ -31,6 +32,8 @@ type joinAnswer struct {
 	Bundle  *certs.Bundle     `cbor:"10,keyasint,omitempty"` // replaces Cert and CACert from the first CA rotation on
 
 	Ephemeral bool `cbor:"11,keyasint,omitempty"`
+	// PredecessorUIDs are those of the sandboxes of the node that it replaces.
+	PredecessorUIDs *sandbox.IDRange `cbor:"12,keyasint,omitempty"`
 
 	// For a request with a valid proof.
 	Proof  []byte            `cbor:"380,keyasint,omitempty"`

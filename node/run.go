@@ -35,7 +35,7 @@ type Ready struct {
 
 // Run runs the node in cfg.Data until ctx ends, then drains it. It calls
 // ready once the node is a registered member that knows its leader. A node that leaves its cluster while it
-// runs ends without an error, as does an ephemeral worker that was removed earlier. A server with a
+// runs ends without an error, as does an ephemeral or a replaced worker that was removed earlier. A server with a
 // join secret that was removed earlier waits until ctx ends.
 func Run(ctx context.Context, cfg Config, ready func(Ready)) error {
 	logger, closer, err := NewLogger(cfg.Log)
@@ -53,6 +53,10 @@ func Run(ctx context.Context, cfg Config, ready func(Ready)) error {
 		if err := awaitOwnName(ctx, cfg, logger, net.DefaultResolver.LookupHost); err != nil {
 			return err
 		}
+	}
+	if f := folder(cfg.Data); f.wasReplaced() && fileExists(f.removedMark()) { // its unit may start at each boot
+		logger.Info("another worker has replaced this one: disable its unit, and delete its data directory", "data", cfg.Data)
+		return nil
 	}
 	// An orchestrator restarts a server whatever its exit code.
 	orchestrated := cfg.Join.isServer() && !folder(cfg.Data).isWorker()
@@ -87,8 +91,8 @@ func Run(ctx context.Context, cfg Config, ready func(Ready)) error {
 	case <-time.After(releasePatience): // on a slow machine, the isolation self-test takes longer
 		err = fmt.Errorf("%w (and shutdown did not finish within %v)", cause, releasePatience)
 	}
-	// An ephemeral worker is also removed while it is down, and that is a normal end.
-	if errors.Is(cause, ErrRemoved) && (n.registered.Load() || n.ephemeral) {
+	// An ephemeral or a replaced worker is also removed while it is down, and that is a normal end.
+	if errors.Is(cause, ErrRemoved) && (n.registered.Load() || n.ephemeral || n.folder.wasReplaced()) {
 		n.markRemoved()
 		return nil
 	}

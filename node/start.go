@@ -226,6 +226,7 @@ func (n *Node) joinGroup() error {
 	n.forward = forward.New(forward.Config{Group: n.group, Gate: n.state.Gate, Open: n.openForward, Logger: n.log.Named("forward"), Now: n.now})
 	methods := n.serveRPC()
 	n.serveIdentity(methods)
+	n.serveSuccession(methods)
 	n.startProber(methods)
 	if err := n.buildFeatures(methods); err != nil {
 		return err

@@ -116,6 +116,7 @@ func (n *Node) serveServers() (err error) {
 	methods := rpc.NewServer(n.log.Named("rpc"))
 	methods.Scale = n.scale()
 	n.serveIdentity(methods)
+	n.serveSuccession(methods)
 	methods.Handle(ephemeral.MethodIdleExit, n.answerIdleExit)
 	methods.HandleStream(methodStoredOutput, n.serveStoredOutput)
 	methods.Handle(methodCallBack, func(ctx context.Context, server string, _ []byte) (any, error) {

@@ -69,17 +69,27 @@ const (
 // ErrClosed is returned by Start after Close.
 var ErrClosed = errors.New("the sandbox runtime is closed")
 
+// UserIDs returns the host's user IDs that attempts run under, also if they are the default ones.
+func (cfg Config) UserIDs() IDRange {
+	base, count := cfg.uidRange()
+	return IDRange{First: uint32(base), Last: uint32(base + count - 1)}
+}
+
+func (cfg Config) uidRange() (base, count int) {
+	if cfg.UIDBase != 0 || cfg.UIDCount != 0 {
+		return cfg.UIDBase, cfg.UIDCount
+	}
+	h := fnv.New32a()
+	h.Write([]byte(cfg.CgroupParent))
+	return defaultUIDStart + int(h.Sum32()%defaultUIDSlots)*defaultUIDCount, defaultUIDCount
+}
+
 // configure checks the configuration, and changes nothing on the host.
 func (m *machine) configure(host hostFacts, cfg Config, off protocol.Control) error {
 	if err := validID(cfg.CgroupParent); err != nil {
 		return fmt.Errorf("sandbox configuration: CgroupParent: %w", err)
 	}
-	if cfg.UIDBase == 0 && cfg.UIDCount == 0 {
-		h := fnv.New32a()
-		h.Write([]byte(cfg.CgroupParent))
-		cfg.UIDCount = defaultUIDCount
-		cfg.UIDBase = defaultUIDStart + int(h.Sum32()%defaultUIDSlots)*defaultUIDCount
-	}
+	cfg.UIDBase, cfg.UIDCount = cfg.uidRange()
 	if cfg.UIDBase < 1 || cfg.UIDCount < 2 || cfg.UIDBase+cfg.UIDCount > 1<<32-2 {
 		return fmt.Errorf("sandbox configuration: user IDs %d to %d are not a range of ordinary users", cfg.UIDBase, cfg.UIDBase+cfg.UIDCount-1)
 	}

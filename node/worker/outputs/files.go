@@ -87,3 +87,15 @@ func (s *Store) Files(ctx context.Context, task fsm.TaskID, attempt uint32, offs
 	}
 	return r, err
 }
+
+// KeptDirectories counts the finished attempts whose scratch directory is here.
+func (s *Store) KeptDirectories() (count int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.byName {
+		if e.Value.(*kept).archive > 0 {
+			count++
+		}
+	}
+	return count
+}

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/clustercmd"
 )
 
 var roles = []string{"viewer", "submitter", "operator", "admin", "node", "worker", "auditor", "none"}
@@ -51,6 +52,9 @@ If it must outlast their machines, give --join-addr a DNS name that resolves to 
 With --ephemeral, any number of workers can join. Each leaves the cluster when it
 shuts down, and is removed if it stays lost. Use it for spot machines.
 
+With --replaces, one worker can join beside a node on the same host. That node then
+takes no new work, finishes what it has, and leaves. No work ends.
+
 With --namespace, the token is confined to that namespace.
 
 With --personal, a signed-in submitter needs no admin: the token acts as you, with your
@@ -58,6 +62,7 @@ roles at any time. It lasts 90 days by default, and ends with your account.`,
 		Example: `  holdfast token create --role node --ttl 1h --uses 1
   holdfast token create --role worker --uses 20
   holdfast token create --role worker --ephemeral --ttl 90d --join-addr holdfast.internal:7700
+  holdfast token create --role worker --replaces gpu-3
   holdfast token create --personal --name laptop
   holdfast token create --role submitter --name ci --token-out ~/.holdfast-ci
   holdfast token create --role submitter --namespace ml --rotate-every 30d
@@ -78,6 +83,9 @@ roles at any time. It lasts 90 days by default, and ends with your account.`,
 			if req.Ephemeral && req.Role != "worker" {
 				return cli.Usagef("--ephemeral needs --role worker")
 			}
+			if req.Replaces != "" && (req.Role != "worker" || req.Ephemeral || req.Uses > 1) {
+				return cli.Usagef("--replaces needs --role worker, without --ephemeral or --uses")
+			}
 			if err := cli.KeepFile(out, *force); err != nil {
 				return err
 			}
@@ -86,7 +94,7 @@ roles at any time. It lasts 90 days by default, and ends with your account.`,
 				req.Restrictions = &limits
 			}
 			return a.With(func(cl *client.Client) error {
-				t, err := CreateToken(c.Context(), a, cl, req, personal)
+				t, err := createReplacing(c.Context(), a, cl, req, personal)
 				if err != nil {
 					return err
 				}
@@ -113,11 +121,25 @@ roles at any time. It lasts 90 days by default, and ends with your account.`,
 	f.DurationVar(&ttl, "ttl", 0, "lifetime (default no expiry; 1h for join tokens)")
 	f.IntVar(&req.Uses, "uses", 0, "join tokens: how many nodes may join (default 1; any number with --ephemeral)")
 	f.BoolVar(&req.Ephemeral, "ephemeral", false, "with --role worker: its workers leave the cluster when they stop or stay lost")
+	f.StringVar(&req.Replaces, "replaces", "", "with --role worker: the node on the same host that its worker replaces, by name or ID")
 	f.StringVar(&req.JoinAddr, "join-addr", "", "join tokens: host:port at which nodes find the servers (default their current addresses)")
 	f.StringVar(&out, "token-out", "", "write the token to this file, mode 0600, instead of printing it")
 	force = cli.ForceFlag(f)
 	_ = c.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(roles, cobra.ShellCompDirectiveNoFileComp))
 	return c
+}
+
+// createReplacing is CreateToken for a request whose Replaces may be a node's name.
+func createReplacing(ctx context.Context, a *cli.App, cl *client.Client, req client.TokenRequest, personal bool) (t *client.NewToken, err error) {
+	if req.Replaces == "" {
+		return CreateToken(ctx, a, cl, req, personal)
+	}
+	err = clustercmd.ByName(ctx, cl, req.Replaces, func(id string) (err error) {
+		req.Replaces = id
+		t, err = cl.CreateToken(ctx, req)
+		return err
+	})
+	return t, err
 }
 
 func CreateToken(ctx context.Context, a *cli.App, cl *client.Client, req client.TokenRequest, personal bool) (*client.NewToken, error) {

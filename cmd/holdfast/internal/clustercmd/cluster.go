@@ -121,6 +121,9 @@ func showCluster(a *cli.App, s *client.ClusterStatus) {
 		"Tasks", fmt.Sprintf("%d queued, %d running, %d ended", s.Queued, s.Running, s.Finished),
 		"Tolerates", fmt.Sprintf("the failure of %d voter(s)", s.Tolerates), "Files", storedFiles(s),
 		"Features", features(s), "CA pin", s.CAPin, "State hash", s.StateHash)
+	for _, r := range s.Retiring {
+		a.Say("%s (%s) is being replaced by %s, and stays because %s", cli.Clean(r.Name), r.Node, r.Successor, cli.Clean(r.WaitsFor.Text))
+	}
 	if len(s.Members) == 0 {
 		return
 	}

@@ -21,7 +21,7 @@ func changeNodesCmd(a *cli.App, c *cobra.Command, change func(ctx context.Contex
 		return a.With(func(cl *client.Client) error {
 			return a.Each(args, func(node string) error {
 				var n *client.Node
-				err := byName(c.Context(), cl, node, func(id string) (err error) { n, err = change(c.Context(), cl, id); return err })
+				err := ByName(c.Context(), cl, node, func(id string) (err error) { n, err = change(c.Context(), cl, id); return err })
 				if err != nil {
 					return cli.AtFlag(err, "body.reason", "--reason")
 				}

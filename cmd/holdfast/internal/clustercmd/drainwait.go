@@ -37,7 +37,10 @@ func awaitDrained(ctx context.Context, a *cli.App, cl *client.Client, id string,
 		case scheduled && awaitsWindow(n):
 			unblockedAt = time.Now()
 		case n.Running == 0 && n.UsedCPUMillis == 0 && n.UsedMemoryBytes == 0 && len(n.UnsavedWorkspaces) == 0: // cancelled attempts count until they have exited
-			return n, nil
+			if n.Replaces != "" { // the drain holds for its predecessor too
+				_, err = awaitDrained(ctx, a, cl, n.Replaces, false)
+			}
+			return n, err
 		case n.State == "ready" || n.State == "cordoned":
 			return nil, cli.Exit(cli.ExitConflict, fmt.Errorf("node %s was undrained before its tasks finished", id))
 		case time.Since(unblockedAt) > blockedWait:

@@ -39,7 +39,7 @@ func NodesCmd(a *cli.App) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.With(func(cl *client.Client) error {
 				var n *client.Node
-				err := byName(c.Context(), cl, args[0], func(id string) (err error) { n, err = cl.Node(c.Context(), id); return err })
+				err := ByName(c.Context(), cl, args[0], func(id string) (err error) { n, err = cl.Node(c.Context(), id); return err })
 				if err != nil {
 					return err
 				}
@@ -88,7 +88,7 @@ func drainCmd(a *cli.App, name, short string, drain bool) *cobra.Command {
 				var drained []string // all before any wait, so that tasks do not move between them
 				err := a.Each(args, func(id string) error {
 					var n *client.Node
-					err := byName(c.Context(), cl, id, func(id string) (err error) { n, err = set(id); return err })
+					err := ByName(c.Context(), cl, id, func(id string) (err error) { n, err = set(id); return err })
 					if err != nil {
 						return cli.AtFlag(cli.AtFlag(err, "body.reason", "--reason"), "body.move_after", "--move-after")
 					}
@@ -217,9 +217,16 @@ func RemoveOptions(a *cli.App, node string, yes, acceptLoss bool) (o client.Remo
 
 func isLost(n client.Node) bool { return n.State == "lost" }
 
-// byName does something to a node, given its ID or its name. A name means the live node.
-func byName(ctx context.Context, cl *client.Client, node string, do func(id string) error) error {
+// ByName does something to a node, given its ID or its name. A name means the live node.
+func ByName(ctx context.Context, cl *client.Client, node string, do func(id string) error) error {
 	return byNameExcept(ctx, cl, node, isLost, do)
+}
+
+// leavesItsName reports whether a node shares its name with the other one of a replacement, and that one takes the host's new work.
+func leavesItsName(nodes []client.Node, n client.Node) bool {
+	return slices.ContainsFunc(nodes, func(other client.Node) bool {
+		return other.Name == n.Name && (other.ID == n.ReplacedBy && n.Retiring || other.ID == n.Replaces && !other.Retiring)
+	})
 }
 
 // nodesNamed returns the members with a name. Those that yield count only if there is no other.
@@ -227,7 +234,7 @@ func nodesNamed(nodes []client.Node, name string, yields func(client.Node) bool)
 	var yielding []string
 	for _, n := range nodes {
 		switch {
-		case n.Name != name || n.State == "removed":
+		case n.Name != name || n.State == "removed" || leavesItsName(nodes, n):
 		case yields(n):
 			yielding = append(yielding, n.ID)
 		default:
@@ -240,7 +247,7 @@ func nodesNamed(nodes []client.Node, name string, yields func(client.Node) bool)
 	return ids
 }
 
-// byNameExcept is byName with another choice of the nodes that yield their name.
+// byNameExcept is ByName with another choice of the nodes that yield their name.
 func byNameExcept(ctx context.Context, cl *client.Client, node string, yields func(client.Node) bool, do func(id string) error) error {
 	err := do(node)
 	if client.IsForbidden(err) {
@@ -278,6 +285,9 @@ func listNodes(ctx context.Context, a *cli.App, cl *client.Client) error {
 		}
 		t := a.Table(columns...)
 		for _, n := range l.Nodes {
+			if n.State == "cordoned" && n.Retiring {
+				n.State = "retiring"
+			}
 			if n.State == "ready" && n.NoTasks != "" {
 				n.State += ",no-tasks"
 			}
@@ -342,7 +352,8 @@ func showNode(a *cli.App, n *client.Node) {
 		"CPU", fmt.Sprintf("%d of %d millis", n.UsedCPUMillis, n.CPUMillis),
 		"Memory", cli.Size(n.UsedMemoryBytes)+" of "+cli.Size(n.MemoryBytes), "Disk", freeDisk(n), "Devices", devicesOf(n),
 		"Running", fmt.Sprint(n.Running), "Labels", cli.Labels(n.Labels), "Abilities", strings.Join(n.Abilities, ", "),
-		"Weaker", strings.Join(n.Weaker, ", "), "No tasks", n.NoTasks, "Stays because", n.ExitWaitsFor.String(), "Gossip", n.Gossip)
+		"Weaker", strings.Join(n.Weaker, ", "), "No tasks", n.NoTasks, "Replaces", n.Replaces, "Replaced by", n.ReplacedBy,
+		"Stays because", n.ExitWaitsFor.String(), "Gossip", n.Gossip)
 	showLateTasks(a, n)
 }
 

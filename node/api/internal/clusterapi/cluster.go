@@ -65,6 +65,9 @@ func (s *Routes) getCluster(ctx context.Context, c *core.Call, in *clusterInput)
 		return nil, fmt.Errorf("read the cluster's status: %w", err)
 	}
 	s.addProblems(ctx, c, status)
+	if s.ephemeral != nil {
+		status.Retiring = s.ephemeral.Retirements(ctx, s.seesCauses(c))
+	}
 	out.Index, out.Body = max(out.Index, status.Index), status
 	return &out, nil
 }

@@ -38,7 +38,7 @@ func (s *Routes) listNames(_ context.Context, c *core.Call, in *namesInput) (*co
 	}
 	nodes, bearers := s.state.Nodes(), map[string]int{}
 	for _, n := range nodes {
-		if departed := n.Removed || n.Ephemeral && n.Lost; !departed {
+		if departed := n.Removed || n.Retiring || n.Ephemeral && n.Lost; !departed {
 			bearers[n.Name]++
 		}
 	}

@@ -86,7 +86,7 @@ func (s *Routes) getNode(ctx context.Context, c *core.Call, in *nodeInput) (*cor
 	if err == nil {
 		s.addLateTasks(c, &reply.Body)
 	}
-	if err == nil && reply.Body.Ephemeral && s.ephemeral != nil {
+	if err == nil && (reply.Body.Ephemeral || reply.Body.Retiring) && s.ephemeral != nil {
 		worker, _ := s.state.Node(fsm.NodeID(in.ID))
 		reply.Body.ExitWaitsFor = s.ephemeral.ExitWaitsFor(ctx, worker, s.seesCauses(c))
 	}
@@ -233,6 +233,7 @@ func nodeOf(v fsm.NodeView, peers map[fsm.NodeID]Peer) client.Node {
 		CPUMillis: int(v.CPUMillis), MemoryBytes: int64(v.MemoryBytes),
 		UsedCPUMillis: int(v.UsedCPUMillis), UsedMemoryBytes: v.UsedMemoryBytes, Running: v.Running,
 		Abilities: v.Abilities, Weaker: v.Weaker, FeatureLevel: int(v.FeatureLevel), NoTasks: v.NoTasks(), Ephemeral: v.Ephemeral,
+		Replaces: string(v.Predecessor), ReplacedBy: string(v.Successor), Retiring: v.Retiring,
 	}
 	if slices.ContainsFunc(v.Abilities, fsm.IsDeviceAbility) {
 		n.Abilities = slices.DeleteFunc(slices.Clone(v.Abilities), fsm.IsDeviceAbility)

@@ -69,7 +69,7 @@ func (s *Routes) tokensWhere(ctx context.Context, in *core.ReadInput, listed fun
 func (s *Routes) tokenOf(v fsm.TokenView) client.Token {
 	t := client.Token{ID: v.ID, Name: v.Name, Role: v.RoleName(), CreatedAt: display.Time(v.CreatedAt), ExpiresAt: display.OptionalTime(v.Expires)}
 	showTerms(&t, v)
-	t.Ephemeral = v.TermsOrZero().Ephemeral
+	t.Ephemeral, t.Replaces = v.TermsOrZero().Ephemeral, string(v.TermsOrZero().Replaces)
 	origin, _ := fsm.TokenOrigins.Get(s.state, v.ID)
 	t.CreatedBy, t.Owner, t.Personal = origin.Creator, origin.Owner, v.TermsOrZero().Personal
 	if name, isUser := strings.CutPrefix(t.Owner, "user:"); isUser {
@@ -101,13 +101,33 @@ func (s *Routes) createToken(ctx context.Context, c *core.Call, in *core.BodyInp
 		return nil, err
 	}
 	if req.Role == fsm.WorkerRole {
-		cmd.Terms = &fsm.TokenTerms{Worker: true, Ephemeral: req.Ephemeral}
+		cmd.Terms = &fsm.TokenTerms{Worker: true, Ephemeral: req.Ephemeral, Replaces: fsm.NodeID(req.Replaces)}
+	}
+	if err := s.checkReplaced(ctx, fsm.NodeID(req.Replaces)); err != nil {
+		return nil, err
 	}
 	reply, err := s.issueToken(ctx, c, cmd, req.Role)
 	if err != nil || cmd.Role != fsm.RoleNode {
 		return reply, err
 	}
 	return reply, nameServers(&reply.Body, &req)
+}
+
+// checkReplaced tells the admin now what the join would find out. An empty ID is no node.
+func (s *Routes) checkReplaced(ctx context.Context, id fsm.NodeID) error {
+	if id == "" {
+		return nil
+	}
+	if _, err := s.Barrier(ctx, core.ReadParams{}); err != nil {
+		return err
+	}
+	if p := problem.FromResult(s.state.RequireLevel(fsm.SuccessionLevel, "replacing a node")); p != nil {
+		return p
+	}
+	if p := problem.FromResult(s.state.CheckReplaceable(id)); p != nil {
+		return p
+	}
+	return nil
 }
 
 // issueToken gives a checked token its ID and secret, and stores it.
@@ -123,6 +143,9 @@ func (s *Routes) issueToken(ctx context.Context, c *core.Call, cmd fsm.CreateTok
 	c.Target = cmd.ID + " " + kind
 	if cmd.Terms != nil && cmd.Terms.Namespace != "" {
 		c.Target += " in " + cmd.Terms.Namespace
+	}
+	if cmd.Terms != nil && cmd.Terms.Replaces != "" {
+		c.Target += " replaces=" + string(cmd.Terms.Replaces)
 	}
 	if cmd.Name != "" { // no list has it any more once the token is revoked
 		c.Target += " " + strconv.Quote(cmd.Name)
@@ -152,6 +175,9 @@ func tokenCommand(req *client.TokenRequest, now time.Time) (fsm.CreateToken, *pr
 	}
 	if req.Ephemeral && req.Role != fsm.WorkerRole {
 		f.Add("ephemeral", "applies only to the role worker")
+	}
+	if req.Replaces != "" && (req.Role != fsm.WorkerRole || req.Ephemeral || req.Uses > 1) {
+		f.Add("replaces", "applies only to a token for one worker that is not ephemeral")
 	}
 	checkJoinAddr(f, req.JoinAddr, role)
 	f.Text("name", req.Name, 0, maxName)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"holdfast/client"
@@ -43,6 +44,8 @@ type Service struct {
 
 	term  <-chan struct{} // of the duty's last step
 	watch watch
+
+	leaveFailures sync.Map // by fsm.NodeID: the error of the last try to remove a retiring worker
 }
 
 // Feature gives access to a server's Service.
@@ -51,6 +54,7 @@ var Feature = feature.Define(func(h *feature.Host) (*Service, error) {
 	h.RPC.Handle(MethodLeave, s.answerLeave)
 	nodeChanged := func(c fsm.Change) bool { return c.Kind == fsm.ChangeNode }
 	h.Lead(leader.Duty{Name: "remove ephemeral workers", Step: s.step, WakeOn: nodeChanged})
+	h.Lead(leader.Duty{Name: "remove replaced workers", Step: s.releaseRetired, WakeOn: nodeChanged})
 	h.Lead(leader.Duty{Name: "record the pools' workers", Step: s.recordPools, WakeOn: nodeChanged})
 	return s, nil
 })

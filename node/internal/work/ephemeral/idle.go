@@ -34,9 +34,12 @@ var Leaving = outcome.Define(outcome.Activity{
 	After:   time.Minute, // outlasts an election, or a workspace's last save
 })
 
-// ExitWaitsFor returns what keeps a live ephemeral worker in the cluster, or nil for any other
+// ExitWaitsFor returns what keeps a retiring or a live ephemeral worker in the cluster, or nil for any other
 // node. Errors are left out unless withCause is set.
 func (s *Service) ExitWaitsFor(ctx context.Context, worker fsm.NodeView, withCause bool) *client.WaitReason {
+	if worker.Retiring {
+		return s.retirementWaitsFor(ctx, worker, withCause)
+	}
 	if !worker.Ephemeral || worker.Removed || !alive(worker) {
 		return nil
 	}
