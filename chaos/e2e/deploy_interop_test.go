@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -235,4 +236,73 @@ func TestInteropDeploySeparateWorker(t *testing.T) {
 	}
 	f.deploy("down --purge --yes"+hosts, 0, "removed profile")
 	f.everywhere(`! ls /usr/local/bin/holdfast* && test -z "$(find /var/lib/holdfast* -mindepth 1)"`)
+}
+
+func TestInteropDeployKeepsWork(t *testing.T) {
+	t.Parallel()
+	f := newSSHFleet(t, 3)
+	const hosts = " root@n1 --worker ops@n2 --worker ops@n3"
+	f.sh(`for i in 1 2 3; do echo "10.77.0.$i $(cat n$i/key.pub)"; done >.ssh/known_hosts
+		for name in second third; do (cat ` + program + "; echo $name) >$name; done")
+	f.deploy("up"+hosts, 0, "leader")
+	runOn := func(name, file string) string {
+		others := slices.DeleteFunc(fleetJSON[client.NodeList](f, "nodes").Nodes, func(n client.Node) bool { return n.Name == name || n.State != "ready" })
+		for _, n := range others {
+			fleetJSON[any](f, "nodes", "cordon", n.ID)
+			defer fleetJSON[any](f, "nodes", "uncordon", n.ID)
+		}
+		id := fleetJSON[client.Task](f, "run", "--detach", "--lost-after", "5m", "--", "sh", "-c", "until [ -e /usr/share/"+file+" ]; do sleep 1; done").ID
+		until(t, f.ctx, "the task to run", func(context.Context) error {
+			if state := fleetJSON[client.Task](f, "get", id).State; state != "running" {
+				return errors.New(state)
+			}
+			return nil
+		})
+		return id
+	}
+	finish := func(id, file string) {
+		f.everywhere("touch /usr/share/" + file)
+		if task := fleetJSON[client.Task](f, "wait", id); task.Attempt != 1 {
+			t.Fatal(describe(&task))
+		}
+	}
+	onWorker, onServer := runOn("n2", "worker"), runOn("n1", "server")
+
+	// A successor that fails is removed, and its predecessor takes work again.
+	killed := false
+	f.deploy("upgrade --keep-work --binary second"+hosts, 1, "The upgrade was rolled back", func(line string, _ *os.Process) {
+		if line == "n2: checking that it stays healthy" && !killed {
+			killed = true
+			f.on(1, "kill -9 $(cat /run/holdfast-worker@2.unit.pid)")
+		}
+	})
+	f.on(1, "test ! -e /var/lib/holdfast-worker-2")
+	if n := fleetJSON[client.Node](f, "nodes", "get", "n2"); n.State != "ready" || n.Running != 1 {
+		t.Fatalf("after the rollback: %+v", n)
+	}
+
+	f.deploy("upgrade --keep-work --drain-timeout 2s --binary second"+hosts, 1, "run this again when they have ended")
+	finish(onServer, "server")
+	f.deploy("upgrade --keep-work --binary second"+hosts, 0, "retiring")
+	f.on(0, "cmp /usr/local/bin/holdfast "+f.home+"/second && cmp /usr/local/lib/holdfast-worker-2/holdfast "+f.home+"/second")
+	f.on(2, "cmp /usr/local/bin/holdfast "+f.home+"/second && test ! -e /var/lib/holdfast-worker-2")
+	f.deploy("status"+hosts, 0, "n1-worker")
+
+	later := runOn("n2", "later")
+	f.deploy("upgrade --keep-work --binary third"+hosts, 1, "has not left yet")
+	finish(onWorker, "worker")
+	f.on(1, "flock -w 60 /var/lib/holdfast/lock true")
+	f.deploy("up"+hosts, 0, "leader")
+	f.on(1, "cmp /usr/local/bin/holdfast "+f.home+"/second && test ! -e /var/lib/holdfast/node.key")
+	f.deploy("upgrade --keep-work --binary third"+hosts, 0, "retiring")
+	finish(later, "later")
+	f.on(1, "flock -w 60 /var/lib/holdfast-worker-2/lock true")
+
+	f.deploy("down --yes"+hosts, 0, "stopped")
+	f.deploy("up"+hosts, 0, "leader")
+	if members := slices.DeleteFunc(fleetJSON[client.NodeList](f, "nodes").Nodes, func(n client.Node) bool { return n.State == "removed" }); len(members) != 4 {
+		t.Errorf("the members are %+v", members)
+	}
+	f.deploy("down --purge --yes"+hosts, 0, "removed profile")
+	f.everywhere(`! ls -d /usr/local/bin/holdfast* && ! ls -d /usr/local/lib/holdfast-worker* && test -z "$(find /var/lib/holdfast* -mindepth 1)"`)
 }

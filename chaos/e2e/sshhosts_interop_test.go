@@ -55,8 +55,8 @@ func newSSHFleet(t *testing.T, n int) *sshFleet {
 		})
 		f.awaitSSHD(name, 1)
 		t.Cleanup(func() { // a node that is killed leaves its cgroups behind
-			log := f.on(i, "kill $(cut -d ' ' -f 1 /run/holdfast-worker*.pid) && flock -w 60 /var/lib/holdfast-worker/lock true; "+
-				"tail -n 15 /var/log/holdfast-worker.log; tail -n 15 /var/log/holdfast.log; kill $(cut -d ' ' -f 1 /run/holdfast.pid /run/unit.pid) && flock -w 30 /var/lib/holdfast/lock true; true")
+			log := f.on(i, "kill $(cut -d ' ' -f 1 /run/holdfast-worker*.pid); for lock in /var/lib/holdfast-worker*/lock; do flock -w 60 $lock true; done; "+
+				"tail -n 15 /var/log/holdfast-worker*.log; tail -n 15 /var/log/holdfast.log; kill $(cut -d ' ' -f 1 /run/holdfast.pid /run/unit.pid) && flock -w 30 /var/lib/holdfast/lock true; true")
 			if t.Failed() {
 				t.Logf("%s: %s", name, log)
 			}

@@ -31,7 +31,7 @@ pid=/run/$unit.unit.pid
 alive() { [ -f $pid ] && kill -0 "$(cat $pid)" 2>/dev/null; }
 case $1 in
 show) if alive; then cat $pid; else echo 0; fi ;;
-enable) alive || { setsid $(sed -n 's/^ExecStart=//p' /etc/systemd/system/$unit.service) >>/var/log/$unit.log 2>&1 & echo $! >$pid; } ;;
+enable) alive || { setsid $(sed -n "s/%i/${unit#*@}/g; s/^ExecStart=//p" "/etc/systemd/system/${unit%%[0-9]*}.service") >>/var/log/$unit.log 2>&1 & echo $! >$pid; } ;;
 stop) ! alive || kill "$(cat $pid)"; while alive; do sleep 0.1; done ;;
 esac
 END

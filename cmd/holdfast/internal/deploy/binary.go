@@ -64,6 +64,14 @@ func (m *machine) current() bool { return m.binary != nil && m.Installed == m.bi
 
 // stage puts the binary beside the installed one, and checks that it runs and accepts config.
 func (m *machine) stage(ctx context.Context, config string) error {
+	if err := m.stageBinary(ctx, config); err != nil {
+		return err
+	}
+	return m.installGVisor(ctx)
+}
+
+// stageBinary is stage without gVisor, which the running node would begin to use.
+func (m *machine) stageBinary(ctx context.Context, config string) error {
 	suffix := ".new"
 	if m.current() {
 		suffix = ""
@@ -78,7 +86,7 @@ func (m *machine) stage(ctx context.Context, config string) error {
 	if err := m.updateUnit(ctx); err != nil {
 		return fmt.Errorf("update the systemd unit: %w", err)
 	}
-	return m.installGVisor(ctx)
+	return nil
 }
 
 // upload gives a file and its checksum to an action of the remote script.

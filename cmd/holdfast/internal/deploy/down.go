@@ -36,6 +36,9 @@ func (f *Fleet) Down(ctx context.Context, purge bool) (destroyed string, err err
 	if f.opt.DryRun {
 		return "", nil
 	}
+	if err := f.each(f.departed, func(m *machine) error { return m.do(ctx, "down") }); err != nil {
+		return "", err
+	}
 	wholeCluster := f.control != nil
 	f.control = nil
 	for _, role := range []string{Worker, Server} { // workers need the servers to report results
@@ -57,7 +60,7 @@ func (f *Fleet) Down(ctx context.Context, purge bool) (destroyed string, err err
 			return "", err
 		}
 	}
-	return destroyed, f.each(f.machines, func(m *machine) error {
+	return destroyed, f.each(slices.Concat(f.machines, f.departed), func(m *machine) error {
 		m.facts, m.nodeID = facts{}, ""
 		return m.do(ctx, "purge")
 	})

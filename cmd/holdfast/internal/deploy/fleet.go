@@ -27,6 +27,7 @@ type Options struct {
 	HealthTimeout  time.Duration
 	DrainTimeout   time.Duration             // 0 waits indefinitely
 	CordonFor      time.Duration             // if set, cordon a node for at most this long instead of draining it
+	KeepWork       bool                      // replace a busy node instead of restarting it
 	Progress       func(host, status string) // called concurrently
 }
 
@@ -35,6 +36,7 @@ type Fleet struct {
 	opt       Options
 	pool      *sshpool.Pool
 	machines  []*machine
+	departed  []*machine // workers that have left a host to another node
 	clusterID string
 	control   *machine // the server that makes API calls; nil if none runs
 }
@@ -96,6 +98,9 @@ func (f *Fleet) Inspect(ctx context.Context, partial bool) error {
 	if err := f.addSeparateWorkers(ctx); err != nil && !partial {
 		return err
 	}
+	if err := f.addGenerations(ctx); err != nil && !partial {
+		return err
+	}
 	joined := f.where(func(m *machine) bool { return m.nodeID != "" })
 	owners := map[string]string{}
 	for _, m := range joined {
@@ -107,7 +112,10 @@ func (f *Fleet) Inspect(ctx context.Context, partial bool) error {
 		}
 		owners[m.nodeID] = m.spec.Name
 	}
-	return f.findControl(ctx)
+	if err := f.findControl(ctx); err != nil {
+		return err
+	}
+	return f.linkGenerations(ctx)
 }
 
 func (f *Fleet) inspect(ctx context.Context, m *machine) error {

@@ -65,6 +65,11 @@ func (f *Fleet) awaitHealthy(ctx context.Context, m *machine, before client.Node
 		if err != nil {
 			return err
 		}
+		if m.isFinishing() && pid == 0 { // it leaves as soon as it is empty
+			if n, err := f.node(ctx, m); err == nil && n.State == "removed" {
+				return nil
+			}
+		}
 		if m.PID = cmp.Or(m.PID, pid); pid == 0 || pid != m.PID {
 			return finalError{errors.New("the node exited")}
 		}

@@ -43,7 +43,12 @@ type facts struct {
 	GVisor            string // the checksum of the archive that deploy installed
 	Certificate       []byte
 	Config            []byte
-	HasWorker         bool // a separate worker shares the host
+	HasWorker         bool  // a separate worker shares the host
+	Generations       []int // of the workers that have replaced the host's first node
+	Removed, Replaced bool  // it has heard of its removal; it held nothing then
+	Sealed            bool
+	// Whether its unit, and that of all generations, have been extended.
+	HasDropIns, HasGenerationDropIns bool
 
 	// Traces of an unfinished upgrade.
 	CanRollBack bool // the previous binary is kept
@@ -51,6 +56,7 @@ type facts struct {
 	Drained     bool // by the upgrade, not by an operator
 	Cordoned    bool // likewise
 	Unverified  bool // restarted, and not yet found healthy
+	Succeeding  bool // the upgrade has created it
 }
 
 // machine is a host during one run.
@@ -61,7 +67,10 @@ type machine struct {
 	root     sshpool.Runner
 	progress func(string)
 	binary   *binary
-	server   *machine // of a separate worker: the node that it shares the host with
+	server   *machine // of a separate worker or a later generation: the host's first node
+
+	generation             int // 0 for the host's first node and its separate worker
+	predecessor, successor *machine
 
 	arch, sshIP       string
 	clockOffset       time.Duration
@@ -129,7 +138,7 @@ func (m *machine) inspect(ctx context.Context) error {
 		return nil
 	}
 	if m.Installed == "" {
-		return fmt.Errorf("it has a node but no /usr/local/bin/%s: deploy does not manage nodes installed from a package", m.instance())
+		return fmt.Errorf("it has a node but no %s: deploy does not manage nodes installed from a package or by hand", m.binaryPath())
 	}
 	return m.readIdentity()
 }
@@ -156,6 +165,8 @@ func (m *machine) readIdentity() error {
 }
 
 func (m *machine) isServer() bool { return m.spec.Role == Server }
+
+func (m *machine) outdated() bool { return !m.current() && !m.isFinishing() }
 
 func (m *machine) upgrading() bool {
 	return m.CanRollBack || m.Held || m.Drained || m.Cordoned || m.Unverified

@@ -1,15 +1,25 @@
 # Runs as root on a host. The first argument selects the action, and $0 the host's
-# node or its separate worker.
+# node, its separate worker or a later generation of workers.
 set -eu
 umask 077
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 cd /
-name=holdfast
-[ "$0" != holdfast-worker-deploy ] || name=holdfast-worker
+name=${0%-deploy}
+service=$name
 bin=/usr/local/bin/$name
 gvisor=/usr/local/lib/holdfast/gvisor
 data=/var/lib/$name
 unit=/etc/systemd/system/$name.service
+template=/etc/systemd/system/holdfast-worker@.service
+generation=
+case $name in holdfast-worker-*)
+  generation=${name##*-}
+  service=holdfast-worker@$generation
+  bin=/usr/local/lib/$name/holdfast
+  gvisor=/usr/local/lib/$name/gvisor
+  unit=$template
+  ;;
+esac
 log=/var/log/$name.log
 pidfile=/run/$name.pid
 needrestart=/etc/needrestart/conf.d/$name.conf
@@ -31,7 +41,7 @@ receive() {
 
 pid() {
   if systemd; then
-    systemctl show --property MainPID --value $name
+    systemctl show --property MainPID --value $service
   elif [ -f $pidfile ] && read -r p since <$pidfile && [ "$(start_time "$p")" = "${since:-none}" ]; then
     echo "$p"
   else
@@ -41,7 +51,7 @@ pid() {
 
 start() {
   if systemd; then
-    systemctl enable --now $name
+    systemctl enable --now $service
   elif [ "$(pid)" = 0 ]; then
     touch $log
     umask 022 # older releases cannot create sandboxes under 077
@@ -52,7 +62,7 @@ start() {
 
 stop() {
   if systemd; then
-    systemctl stop $name || [ "$(pid)" = 0 ]
+    systemctl stop $service || [ "$(pid)" = 0 ]
   else
     ticks=0
     while p=$(pid); [ "$p" != 0 ]; do
@@ -71,7 +81,7 @@ stop() {
 # Whether the unit gives the node the secret of a sealed directory.
 unit_unseals() {
   systemd || return 1
-  settings=$(systemctl cat $name 2>/dev/null | grep -v '^[[:space:]]*[#;]') || return 1
+  settings=$(systemctl cat $service 2>/dev/null | grep -v '^[[:space:]]*[#;]') || return 1
   {
     echo "$settings"
     echo "$settings" | sed -n 's/^[[:space:]]*EnvironmentFile=-\{0,1\}//p' | while read -r file; do grep -sv '^[[:space:]]*#' "$file" || true; done
@@ -94,6 +104,23 @@ install_e2fsprogs() {
 lacks_e2fsprogs() { ! { command -v mkfs.ext4 && command -v e2fsck && command -v resize2fs; } >/dev/null; }
 brings_e2fsprogs() { [ $name = holdfast ] && lacks_e2fsprogs; } # once for each host
 has_worker() { [ $name = holdfast ] && [ -f /var/lib/holdfast-worker/node.crt ]; }
+generations() {
+  separator=
+  [ $name != holdfast ] || for cert in /var/lib/holdfast-worker-[1-9]*/node.crt; do
+    number=${cert%/*}
+    number=${number#/var/lib/holdfast-worker-}
+    case $number in *[!0-9]*) continue ;; esac
+    printf %s "$separator$number"
+    separator=,
+  done
+}
+has_drop_ins() {
+  etc=/etc/systemd
+  for file in "$etc/system/$1.service.d"/*.conf "$etc/system.control/$1.service.d"/*.conf; do
+    [ ! -e "$file" ] || return 0
+  done
+  return 1
+}
 
 action=$1
 shift
@@ -109,6 +136,9 @@ inspect)
 "LacksE2fsprogs": $(flag brings_e2fsprogs), "GVisor": "$([ ! -f $gvisor/CHECKSUM ] || cat $gvisor/CHECKSUM)",
 "CanRollBack": $(flag test -f $bin.previous), "Held": $(flag test -f $data/hold-feature-level),
 "Drained": $(flag test -f $data/deploy-drained), "Unverified": $(flag test -f $data/deploy-unverified),
+"Generations": [$(generations)], "Removed": $(flag test -f $data/removed), "Replaced": $(flag test -f $data/replaced),
+"Sealed": $(flag test -f $data/keys.sealed), "Succeeding": $(flag test -f $data/deploy-succeeding),
+"HasDropIns": $(flag has_drop_ins $service), "HasGenerationDropIns": $(flag has_drop_ins holdfast-worker@),
 "Certificate": "$(encoded $data/node.crt)", "Config": "$(encoded $data/config.yaml)"}
 END
   ;;
@@ -163,7 +193,7 @@ init) exec $bin init --json --data $data ;;
 join) exec $bin join --json --data $data --join-token-file - ;;
 api) exec $bin --json --socket $data/holdfast.sock "$@" ;;
 pid | start) $action ;;
-log) if systemd; then journalctl -q -u $name -n 8 -o cat; else tail -n 8 $log; fi ;;
+log) if systemd; then journalctl -q -u $service -n 8 -o cat; else tail -n 8 $log; fi ;;
 mark) touch "$data/deploy-$1" ;;
 unmark) rm -f "$data/deploy-$1" ;;
 upgrade)
@@ -174,24 +204,41 @@ upgrade)
   mv $bin.new $bin
   start
   ;;
+succeed) # Arguments: the feature level, and the predecessor's binary.
+  touch $data/deploy-unverified $data/deploy-succeeding
+  echo "$1" >$data/hold-feature-level
+  install -m 755 "$2" $bin.previous
+  ;;
+clean) # Deletes a worker that holds nothing. The first on a host keeps its identity, and gets the binary in $1 for the command line.
+  if [ -n "$generation" ]; then
+    rm -f $data/node.crt
+    [ ! -d $data ] || find $data -xdev -delete
+    rm -rf "${bin%/*}" $log $pidfile $needrestart
+  else
+    find $data/ -xdev -mindepth 1 ! -path $data/node.crt ! -path $data/removed ! -path $data/replaced -delete
+    [ "$(checksum "$1")" = "$(checksum $bin)" ] || { install -m 755 "$1" $bin.new && mv $bin.new $bin; }
+    rm -f $bin.new
+  fi
+  ;;
 rollback)
   touch $data/deploy-unverified
   stop
   [ ! -f $bin.previous ] || [ $bin.previous -ef $bin ] || mv $bin.previous $bin
-  rm -f $bin.previous $data/hold-feature-level
+  rm -f $bin.previous $data/hold-feature-level $data/deploy-succeeding
   start
   ;;
-commit) rm -f $bin.previous $bin.new ;;
+commit) rm -f $bin.previous $bin.new $data/deploy-succeeding ;;
 release) rm -f $data/hold-feature-level ;;
 down)
   stop
-  if systemd && systemctl is-enabled --quiet $name; then systemctl disable $name; fi
+  if systemd && systemctl is-enabled --quiet $service; then systemctl disable $service; fi
   ;;
 purge) # The directory may be a mount point or a symlink.
   rm -f $data/node.crt
   [ ! -d $data ] || find $data/ -xdev -mindepth 1 -delete
   [ ! -f $gvisor/CHECKSUM ] || rm -rf $gvisor
   rm -f $bin $bin.new $bin.previous $unit $needrestart $log $pidfile
+  [ -z "$generation" ] || { rm -rf "${bin%/*}"; rmdir $data 2>/dev/null || true; }
   if systemd; then systemctl daemon-reload; fi
   ;;
 *) fail "unknown action $action" ;;

@@ -25,7 +25,7 @@ type HostReport struct {
 	Name    string   `json:"name"`
 	Host    string   `json:"host"`
 	Role    string   `json:"role"`
-	State   string   `json:"state"` // a node state, or unreachable, absent, stopped, unknown or no-tasks
+	State   string   `json:"state"` // a node state, or retiring, replaced, unreachable, absent, stopped, unknown or no-tasks
 	NodeID  string   `json:"node_id,omitempty"`
 	Version string   `json:"version,omitempty"`
 	Running int      `json:"running"`
@@ -36,7 +36,7 @@ type HostReport struct {
 // Healthy reports whether every host has a working node.
 func (r Report) Healthy() bool {
 	return !slices.ContainsFunc(r.Hosts, func(h HostReport) bool {
-		return !slices.Contains([]string{"ready", "cordoned", "draining"}, h.State)
+		return !slices.Contains([]string{"ready", "cordoned", "draining", "retiring", "replaced"}, h.State)
 	})
 }
 
@@ -58,6 +58,7 @@ func (f *Fleet) Report(ctx context.Context) Report {
 			nodes[n.ID] = n
 		}
 	}
+	f.noteDeparted()
 	for _, m := range f.machines {
 		if f.control == nil && m.nodeID != "" && m.PID != 0 {
 			m.notes = append(m.notes, "its process is running, but no listed server responds: list one to see its state")
@@ -99,6 +100,8 @@ func (m *machine) report(n client.Node) HostReport {
 		h.State, h.Notes = "unreachable", append(h.Notes, m.err.Error())
 	case m.nodeID == "":
 		h.State = "absent"
+	case m.isFinishing() && n.State == "removed":
+		h.State = "replaced"
 	case m.PID == 0:
 		h.State = "stopped"
 	case n.ID == "":
@@ -107,6 +110,8 @@ func (m *machine) report(n client.Node) HostReport {
 		h.State, h.Notes = "no-tasks", append(h.Notes, n.NoTasks)
 	case n.State == "ready" && n.CPUMillis == 0 && len(n.Abilities) == 0: // older releases give no reason
 		h.State = "no-tasks"
+	case n.Retiring && n.State == "cordoned":
+		h.State, h.Role = "retiring", n.Role
 	default:
 		h.State, h.Role = n.State, n.Role
 	}

@@ -34,6 +34,9 @@ var workerKeys = []string{"cpu_millis", "memory_bytes", "reserved_memory_bytes",
 
 // instance names the node's binary, data directory and unit.
 func (m *machine) instance() string {
+	if m.generation > 0 {
+		return fmt.Sprint(workerInstance, "-", m.generation)
+	}
 	if m.server != nil {
 		return workerInstance
 	}
@@ -43,6 +46,9 @@ func (m *machine) instance() string {
 func (m *machine) dataDir() string { return "/var/lib/" + m.instance() }
 
 func (m *machine) unit() string {
+	if m.generation > 0 {
+		return generationUnit()
+	}
 	if m.server == nil {
 		return unitFile
 	}
@@ -79,7 +85,9 @@ func (h Host) hasSeparateWorker() bool { return h.SeparateWorker != nil && *h.Se
 // addSeparateWorkers adds a machine for each worker that is asked for or is there already.
 func (f *Fleet) addSeparateWorkers(ctx context.Context) error {
 	var workers []*machine
-	for _, m := range f.where(func(m *machine) bool { return m.HasWorker || m.isServer() && m.spec.hasSeparateWorker() }) {
+	for _, m := range f.where(func(m *machine) bool {
+		return m.HasWorker || m.isServer() && m.spec.hasSeparateWorker() && len(m.Generations) == 0
+	}) {
 		server, spec, err := m.spec.split(m.sshIP)
 		if err == nil && slices.ContainsFunc(f.machines, func(other *machine) bool { return other.spec.Name == spec.Name }) {
 			err = fmt.Errorf("another host has the name of its worker, %s", spec.Name)

@@ -53,6 +53,9 @@ func (f *Fleet) Up(ctx context.Context, save func(Access) error) error {
 	if err := f.each(f.machines, func(m *machine) error { return m.exemptFromRestarts(ctx) }); err != nil {
 		return err
 	}
+	if err := f.tidyDeparted(ctx); err != nil {
+		return err
+	}
 	unjoined := func(m *machine) bool { return m.nodeID == "" }
 	if err := f.each(f.where(unjoined), func(m *machine) error { return m.install(ctx) }); err != nil {
 		return err
@@ -115,11 +118,11 @@ func (m *machine) planExisting() error {
 	if m.PID == 0 {
 		m.actions = append(m.actions, "start")
 	}
-	if m.binary != nil && !m.current() {
+	if m.binary != nil && m.outdated() {
 		m.notes = append(m.notes, "it has another binary; 'holdfast deploy upgrade' replaces it")
 	}
 	config, err := m.spec.nodeConfig(m.sshIP)
-	if config != string(m.Config) {
+	if config != string(m.Config) && m.generation == 0 { // a successor has a copy of its predecessor's
 		m.notes = append(m.notes, "its config.yaml differs from the inventory and was kept")
 	}
 	return err
@@ -128,7 +131,7 @@ func (m *machine) planExisting() error {
 func (f *Fleet) checkAddress(m *machine) error {
 	host, port := m.spec.advertised(m.sshIP)
 	for _, other := range f.machines {
-		if other == m || other.server == m || other == m.server {
+		if other.firstOnHost() == m.firstOnHost() {
 			continue
 		}
 		if h, p := other.spec.advertised(other.sshIP); h == host && p == port || net.ParseIP(host).IsLoopback() {
@@ -178,12 +181,18 @@ func (m *machine) bringE2fsprogs(ctx context.Context) error {
 
 func (m *machine) start(ctx context.Context) error {
 	m.progress("starting")
-	if !m.Systemd {
-		m.notes = append(m.notes, "without systemd, the node does not restart after a crash or reboot")
-	} else if err := errors.Join(m.send(ctx, "sysctl", sysctlFile), m.send(ctx, "unit", m.unit())); err != nil {
+	if err := m.installUnit(ctx); err != nil {
 		return err
 	}
 	return m.do(ctx, "start")
+}
+
+func (m *machine) installUnit(ctx context.Context) error {
+	if !m.Systemd {
+		m.notes = append(m.notes, "without systemd, the node does not restart after a crash or reboot")
+		return nil
+	}
+	return errors.Join(m.send(ctx, "sysctl", sysctlFile), m.send(ctx, "unit", m.unit()))
 }
 
 // exemptFromRestarts keeps needrestart from restarting all nodes after a package upgrade.

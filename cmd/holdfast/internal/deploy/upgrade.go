@@ -19,7 +19,10 @@ const steadyTime = 5 * time.Second
 // if one fails its health check. The feature level is held until the end, because
 // the previous binaries may not run at a higher one.
 func (f *Fleet) Upgrade(ctx context.Context) error {
-	if err := f.planUpgrade(ctx); err != nil || f.opt.DryRun {
+	if err := f.planUpgrade(ctx); err != nil {
+		return err
+	}
+	if err := f.planKeepWork(ctx); err != nil || f.opt.DryRun {
 		return err
 	}
 	if err := f.each(f.machines, func(m *machine) error { return m.exemptFromRestarts(ctx) }); err != nil {
@@ -31,18 +34,30 @@ func (f *Fleet) Upgrade(ctx context.Context) error {
 	if err := f.resume(ctx); err != nil {
 		return err
 	}
-	outdated := func(m *machine) bool { return !m.current() }
-	err := f.each(f.where(outdated), func(m *machine) error {
+	err := f.each(f.where((*machine).outdated), func(m *machine) error {
 		defer m.progress("waiting for its turn")
+		if f.opt.KeepWork { // if it is replaced, it goes on with its own gVisor
+			return m.stageBinary(ctx, string(m.Config))
+		}
 		return m.stage(ctx, string(m.Config))
 	})
 	if err != nil {
 		return err
 	}
-	for len(f.where(outdated)) > 0 {
-		m, before, level, err := f.vacateNext(ctx, f.where(outdated))
+	for {
+		candidates, err := f.nextToRestart(ctx)
 		if err != nil {
 			return err
+		}
+		if len(candidates) == 0 {
+			break
+		}
+		m, before, level, err := f.vacateNext(ctx, candidates)
+		if err != nil {
+			return err
+		}
+		if err := m.installGVisor(ctx); err != nil {
+			return m.failed(err)
 		}
 		m.progress("restarting with the new binary")
 		m.CanRollBack, m.Installed = true, m.binary.checksum
@@ -74,7 +89,7 @@ func (f *Fleet) planUpgrade(ctx context.Context) error {
 		switch {
 		case m.nodeID == "" || m.PID == 0 && !m.Unverified && !m.CanRollBack:
 			return errors.New("no node is running: run 'holdfast deploy up' first")
-		case !m.current():
+		case m.outdated():
 			if err := m.do(ctx, "unseal"); err != nil {
 				return fmt.Errorf("its data directory is sealed, and the node could not start again unattended: %w\n"+
 					"No node was stopped. Set unseal_file in its config.yaml or give its unit the holdfast-seal credential, or upgrade it by hand", err)
@@ -110,7 +125,7 @@ func (f *Fleet) vacateNext(ctx context.Context, candidates []*machine) (m *machi
 	if err != nil {
 		return nil, before, 0, err
 	}
-	m = candidates[max(0, slices.IndexFunc(candidates, func(m *machine) bool { return m.nodeID != status.Leader }))]
+	m = leaderLast(candidates, status.Leader)
 	if before, err = f.vacate(ctx, m, status.FeatureLevel); err == nil {
 		status, err = f.awaitLeader(ctx, f.opt.HealthTimeout+stallShows, votersStayHealthy()) // draining may have taken hours
 	}
@@ -120,6 +135,10 @@ func (f *Fleet) vacateNext(ctx context.Context, candidates []*machine) (m *machi
 		return nil, before, 0, m.failed(errors.Join(err, f.reopen(ctx, m)))
 	}
 	return m, before, status.FeatureLevel, nil // a leader hands over when it is stopped
+}
+
+func leaderLast(candidates []*machine, leader string) *machine {
+	return candidates[max(0, slices.IndexFunc(candidates, func(m *machine) bool { return m.nodeID != leader }))]
 }
 
 // restart runs an action that starts the node, and returns it to service once it is healthy.
@@ -145,7 +164,11 @@ func (f *Fleet) rollBack(ctx context.Context, m *machine, cause error) error {
 	for {
 		m.progress("rolling back")
 		m.CanRollBack = false
-		err := m.failed(f.restart(ctx, m, client.Node{}, "rollback")) // the old binary may never have run tasks
+		removed, err := f.removeSuccessor(ctx, m)
+		if err == nil && !removed {
+			err = f.restart(ctx, m, client.Node{}, "rollback") // the old binary may never have run tasks
+		}
+		err = m.failed(err)
 		if err == nil {
 			m.progress("rolled back")
 			rest := f.where(func(m *machine) bool { return m.CanRollBack })
@@ -173,6 +196,9 @@ func (f *Fleet) commit(ctx context.Context) error {
 		m.CanRollBack, m.Held = false, false
 		m.progress("upgraded")
 	}
+	if err := f.tidyDeparted(ctx); err != nil {
+		return err
+	}
 	target, err := f.reachableLevel(ctx)
 	if err != nil {
 		return err
@@ -189,7 +215,7 @@ func (f *Fleet) commit(ctx context.Context) error {
 	return f.storePins(ctx, status.FeatureLevel)
 }
 
-// reachableLevel is the highest feature level that the new binary and all unlisted nodes support.
+// reachableLevel is the highest feature level that the new binary and all unlisted or retiring nodes support.
 func (f *Fleet) reachableLevel(ctx context.Context) (int, error) {
 	version, err := query[struct {
 		Level int `json:"feature_level"`
@@ -199,7 +225,8 @@ func (f *Fleet) reachableLevel(ctx context.Context) (int, error) {
 	}
 	nodes, err := f.control.nodes(ctx)
 	for _, n := range nodes {
-		if n.State != "removed" && !f.lists(n.ID) {
+		keepsItsBinary := !f.lists(n.ID) || n.ReplacedBy != "" && n.Role == Worker
+		if n.State != "removed" && keepsItsBinary {
 			version.Level = min(version.Level, n.FeatureLevel)
 		}
 	}

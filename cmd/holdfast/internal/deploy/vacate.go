@@ -25,6 +25,9 @@ func (f *Fleet) vacate(ctx context.Context, m *machine, level int) (client.Node,
 	if err != nil {
 		return before, err
 	}
+	if f.opt.KeepWork {
+		return before, f.awaitIdle(ctx, m, before)
+	}
 	if f.opt.CordonFor > 0 {
 		return before, f.cordon(ctx, m, before)
 	}
@@ -52,7 +55,7 @@ func (f *Fleet) drain(ctx context.Context, m *machine, before client.Node, level
 			return err
 		case n.State == "ready" || n.State == "cordoned":
 			return finalError{errors.New("the node was undrained while the upgrade waited for it")}
-		case n.Running > 0 || n.UsedCPUMillis > 0 || n.UsedMemoryBytes > 0:
+		case isBusy(n):
 			m.progress(fmt.Sprintf("waiting for %d running task(s)", n.Running))
 			return fmt.Errorf("%d task(s) are still running", n.Running)
 		}
@@ -62,14 +65,8 @@ func (f *Fleet) drain(ctx context.Context, m *machine, before client.Node, level
 
 // cordon moves nothing. It waits until the node's work has ended or the time is up.
 func (f *Fleet) cordon(ctx context.Context, m *machine, before client.Node) error {
-	if before.Cordon == nil {
-		m.Cordoned = true
-		if err := m.do(ctx, "mark", "cordoned"); err != nil {
-			return err
-		}
-		if err := f.control.do(ctx, "api", "nodes", "cordon", "--reason", upgradeReason, "--", m.nodeID); err != nil {
-			return err
-		}
+	if err := f.startCordon(ctx, m, before); err != nil {
+		return err
 	}
 	deadline := time.Now().Add(f.opt.CordonFor)
 	return poll(ctx, f.opt.CordonFor+f.opt.HealthTimeout, func() error {
@@ -89,6 +86,17 @@ func (f *Fleet) cordon(ctx context.Context, m *machine, before client.Node) erro
 			return fmt.Errorf("%d are still running", n.Running)
 		}
 	})
+}
+
+func (f *Fleet) startCordon(ctx context.Context, m *machine, before client.Node) error {
+	if before.Cordon != nil {
+		return nil
+	}
+	m.Cordoned = true
+	if err := m.do(ctx, "mark", "cordoned"); err != nil {
+		return err
+	}
+	return f.control.do(ctx, "api", "nodes", "cordon", "--reason", upgradeReason, "--", m.nodeID)
 }
 
 // requireCordons fails if the upgrade is to cordon nodes in a cluster that cannot.

@@ -79,10 +79,15 @@ tasks have finished. If a node fails its health check, all are rolled back. The
 feature level rises only when all are healthy. Run it again to resume.
 
 A node is drained first, which moves its workspaces at once. With --cordon they stay:
-the node gets no new work, and restarts when all has ended or the time is up.`,
-		Example: "  holdfast deploy upgrade --inventory fleet.yaml --binary ./holdfast",
+the node gets no new work, and restarts when all has ended or the time is up.
+
+With --keep-work no work ends or moves. An idle node restarts, and a busy one gets
+a successor with the new binary, beside which it finishes its work. A busy server
+restarts once it has done so, and from then on leaves its tasks to that worker.`,
+		Example: "  holdfast deploy upgrade --inventory fleet.yaml --binary ./holdfast\n  holdfast deploy upgrade --keep-work --inventory fleet.yaml --binary ./holdfast",
 	}, func(ctx context.Context, fleet *deploy.Fleet) error { return fleet.Upgrade(ctx) })
 	c.Flags().DurationVar(&d.opt.DrainTimeout, "drain-timeout", 0, "stop the upgrade if a node's tasks run longer than this (default no limit)")
+	c.Flags().BoolVar(&d.opt.KeepWork, "keep-work", false, "replace busy nodes instead of waiting for them, so that no work ends")
 	c.Flags().DurationVar(&d.opt.CordonFor, "cordon", 0, "cordon each node instead of draining it, and restart it after at most this long")
 	return c
 }
@@ -234,6 +239,9 @@ func (d *deployment) completeOptions() (err error) {
 	}
 	if d.opt.CordonFor > 0 && d.opt.DrainTimeout > 0 {
 		return errors.New("pass either --cordon or --drain-timeout")
+	}
+	if d.opt.CordonFor > 0 && d.opt.KeepWork {
+		return errors.New("pass either --cordon or --keep-work")
 	}
 	if d.installs && len(d.binaries) == 0 {
 		self, err := os.Executable()
