@@ -185,9 +185,6 @@ func inNet(first byte, addr netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4(bytes), addr.Port())
 }
 
-// A guest's network namespace on the host has both ends of one veth pair, and nothing
-// else. gVisor's own TCP stack takes one end. Behind the other are the node's sockets: its
-// connections to the agent, and the gateway.
 // A guest's loopback ends inside it. The agent passes a connection to a granted
 // address 127.a.b.c on as one to loopbackAlias.a.b.c, which is reserved.
 const loopbackAlias = 240

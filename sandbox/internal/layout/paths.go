@@ -14,6 +14,7 @@ var SystemDirs = []string{"/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "
 // MountTable is where /etc/mtab leads, as in Docker.
 const MountTable = "/proc/self/mounts"
 
+// BuildDir has all that the runtime adds to the root of a build.
 const (
 	BuildDir      = "/dev/.build"
 	BuildSudoPath = BuildDir + "/sudo"

@@ -12,6 +12,9 @@ import (
 	"holdfast/sandbox/internal/agent"
 )
 
+// A guest's network namespace on the host has both ends of one veth pair, and nothing
+// else. gVisor's own TCP stack takes one end. Behind the other are the node's sockets: its
+// connections to the agent, and the gateway.
 const (
 	GuestDevice = "eth0"
 	nodeDevice  = "node"

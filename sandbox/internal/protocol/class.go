@@ -95,6 +95,7 @@ func (c Class) Places() (root, at string, err error) {
 // WeakerEnv tells a launcher what to do without.
 const WeakerEnv = "HOLDFAST_LAUNCHER_WITHOUT"
 
+// The isolation layers that a launcher can be told to do without.
 const (
 	AbilityLandlock = "landlock"
 	AbilityTime     = "time_namespace"

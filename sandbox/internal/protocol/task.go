@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Bounds of a Task.
 const (
 	MaxCommand = 1024      // strings in Command
 	MaxEnv     = 1024 + 64 // strings in Env: a task's own, and those that its node adds
