@@ -212,6 +212,7 @@ func (p *progress) takeTask(own *task) *task {
 		m.countEnd(t.state)
 		return t
 	}
+	copyRow(m, p.own, volumeWaiters, t.id.String()) // without it, nothing ends the task's pause early
 	t.makePortable(m.now)
 	t.ready = false
 	m.count(t, 1, 0)

@@ -139,3 +139,22 @@ func TestKeepEndedLeavesAnotherClustersWorkAlone(t *testing.T) {
 		t.Errorf("after a second restore, %v are queued", queued)
 	}
 }
+
+func TestKeepEndedWakesATaskThatWaitsForAVolume(t *testing.T) {
+	s := newVolumeScene(t)
+	for range 2 {
+		s.ok(CmdSubmitJob, SubmitJob{Plan: s.planOfSpec(mounting("data", VolumeReadWrite))})
+	}
+	backup := s.backUp()
+	s.assign(1, 1, "w")
+	s.assign(2, 1, "w")
+	if volumeWaiters.Len(s.s) != 1 {
+		t.Fatal("the second writer does not wait for the first")
+	}
+	s.restoreWith(backup, RestoreOptions{KeepEnded: true})
+	s.ok(CmdCancelJob, JobRef{1})
+	s.report(1, 1, "w", AttemptResult{Reason: EndCancelled})
+	if s.assign(2, 1, "w"); s.task(2).State != Running {
+		t.Error("it still waits, although the volume is free")
+	}
+}
