@@ -92,7 +92,7 @@ func (s *State) graft(m *machine, o RestoreOptions, outcome *RestoreOutcome) err
 	outcome.UnknownHistory = !m.wasSavedBy(own)
 	ledger, _ := jobLedgers.Get(m, jobLedgerKey)
 	made := progress{own: own, m: m, lastTask: m.lastTask, lastJob: ledger.Last, ownHistory: !outcome.UnknownHistory}
-	made.unbroken = made.ownHistory && own.finishSeq/restoreEnds == m.finishSeq/restoreEnds
+	made.unbroken = made.ownHistory && own.continues(m)
 	m.finishSeq = restores * restoreEnds
 	restored := m.cluster
 	m.cluster = own.cluster

@@ -15,12 +15,21 @@ type progress struct {
 	lastTask TaskID // of the backup, as is lastJob
 	lastJob  JobID
 	// ownHistory means that the backup is the cluster's own, so that an ID means the same in both.
-	// unbroken adds that no restore came between them: what the cluster lacks has ended, and was deleted.
+	// unbroken adds that the cluster continues it: what the cluster lacks has ended, and was deleted.
 	ownHistory, unbroken bool
 
 	jobs    map[JobID]bool // those that are taken from the cluster
 	deleted map[JobID]bool // and those of the backup that stay deleted
 	kept    restorePreview
+}
+
+// continues reports whether a cluster has gone on from its own backup. It has not after
+// a restore, or if it is behind the backup, as with a disk that was rolled back.
+func (m *machine) continues(backup *machine) bool {
+	jobs, _ := jobLedgers.Get(m, jobLedgerKey)
+	savedJobs, _ := jobLedgers.Get(backup, jobLedgerKey)
+	isBehind := m.finishSeq < backup.finishSeq || m.lastTask < backup.lastTask || jobs.Last < savedJobs.Last
+	return !isBehind && m.finishSeq/restoreEnds == backup.finishSeq/restoreEnds
 }
 
 // keepEnded returns what was unfinished in the backup, or not there yet, and stays ended.

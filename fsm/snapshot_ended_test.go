@@ -158,3 +158,28 @@ func TestKeepEndedWakesATaskThatWaitsForAVolume(t *testing.T) {
 		t.Error("it still waits, although the volume is free")
 	}
 }
+
+func TestKeepEndedLosesNothingOfABackupThatIsAhead(t *testing.T) {
+	for name, c := range map[string]struct {
+		since  func(*rig)
+		queued []TaskID
+		first  TaskState
+	}{
+		"a task": {func(r *rig) { r.submit(Shape{}) }, []TaskID{1, 2}, Running},
+		"an end": {func(r *rig) { r.runTask(1, 0) }, nil, Succeeded},
+		"a job": {func(r *rig) {
+			r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(r.step("next", 1, Need{Job: 1}))})
+		}, []TaskID{1}, Running},
+	} {
+		ahead, behind := newJobRig(t, Limits{}), newJobRig(t, Limits{})
+		for _, r := range []*rig{ahead, behind} {
+			r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(r.step("main", 1))})
+		}
+		c.since(ahead)
+		behind.restoreWith(ahead.backUp(), RestoreOptions{KeepEnded: true})
+		queued := behind.queuedIDs()
+		if !slices.Equal(queued, c.queued) || behind.job(1).State != c.first || Jobs.Len(behind.s) != Jobs.Len(ahead.s) {
+			t.Errorf("ahead by %s: %v are queued, and the first of %d jobs is %s", name, queued, Jobs.Len(behind.s), behind.job(1).State)
+		}
+	}
+}
