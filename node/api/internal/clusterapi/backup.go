@@ -91,6 +91,11 @@ func (b *backupRoutes) body(c *core.Call) io.Reader {
 }
 
 func (b *backupRoutes) previewRestore(ctx context.Context, c *core.Call, in *RestoreParams) (*core.Reply[client.RestorePreview], error) {
+	if in.KeepEnded { // as the restore does
+		if p := problem.FromResult(b.state.RequireLevel(fsm.KeepEndedLevel, "keeping the results of ended work")); p != nil {
+			return nil, p
+		}
+	}
 	release, err := takeTurn(ctx, b.previewing)
 	if err != nil {
 		return nil, err
