@@ -183,3 +183,15 @@ func TestKeepEndedLosesNothingOfABackupThatIsAhead(t *testing.T) {
 		}
 	}
 }
+
+func TestKeepEndedRevivesAWorkspaceWhoseEndIsStillInTheState(t *testing.T) {
+	r := newJobRig(t, Limits{})
+	workspace, _ := Marshal(Spec{Command: []string{"true"}, Workspace: "dev"})
+	r.ok(CmdCreateWorkspace, CreateWorkspace{Name: "dev", Owner: "alice", Task: Submission{Spec: workspace}})
+	backup := r.backUp()
+	r.ok(CmdDeleteWorkspace, DeleteWorkspace{Namespace: DefaultNamespace, Name: "dev"})
+	r.restoreWith(backup, RestoreOptions{KeepEnded: true})
+	if state := r.task(1).State; state != Queued {
+		t.Errorf("the workspace's task is %s", state)
+	}
+}

@@ -64,3 +64,18 @@ func TestStoredResultFinishesItsJob(t *testing.T) {
 	}
 	r.record("stored_results")
 }
+
+func TestLateSuccessNeedsItsOutputs(t *testing.T) {
+	for want, outputsOf := range map[TaskState]uint32{Succeeded: 1, Queued: 0} {
+		r := newJobRig(t, Limits{})
+		r.assign(r.submitWhole(Spec{Command: []string{"true"}, Outputs: []string{"out"}}), 1, "w")
+		r.ok(CmdExpireWorker, ExpireWorker{Node: "w", Incarnation: 1})
+		if outputsOf != 0 {
+			StoredFiles.Put(r.s.m, TaskFiles{Namespace: DefaultNamespace, Task: 1, Attempt: outputsOf, Outputs: r.putChunk(DefaultNamespace, "a", 1)})
+		}
+		r.ok(CmdReportStored, ReportStored{Node: "w", Reports: []AttemptReport{{Task: 1, Attempt: 1, Result: AttemptResult{Reason: EndExit}}}})
+		if state := r.task(1).State; state != want {
+			t.Errorf("the task is %s, want %s", state, want)
+		}
+	}
+}
