@@ -125,6 +125,9 @@ func (s *State) graft(m *machine, o RestoreOptions, outcome *RestoreOutcome) err
 		}
 		return true
 	})
+	if err := m.renameVolumesInWork(own.tables); err != nil {
+		return err
+	}
 	if o.KeepEnded {
 		outcome.KeptEnded = made.keepEnded()
 	}

@@ -195,3 +195,26 @@ func TestKeepEndedRevivesAWorkspaceWhoseEndIsStillInTheState(t *testing.T) {
 		t.Errorf("the workspace's task is %s", state)
 	}
 }
+
+func TestKeptWorkMountsTheVolumeThatItHad(t *testing.T) {
+	s := newVolumeScene(t)
+	runWriter := func(id TaskID) {
+		s.ok(CmdSubmitJob, SubmitJob{Plan: s.planOfSpec(mounting("data", VolumeReadWrite))})
+		s.runTask(id, 1)
+		s.advanceJobs()
+	}
+	runWriter(1)
+	backup := s.backUp()
+	s.ok(CmdDeleteJob, JobRef{1})
+	s.ok(CmdDeleteVolume, s.ref)
+	s.now += second
+	s.emptyVolume("data")
+	runWriter(2)
+	s.restoreWith(backup, RestoreOptions{KeepEnded: true})
+	for id, isRenamed := range map[JobID]bool{1: true, 2: false} {
+		ofJob, ofTask := s.job(id).Plan.Steps[0].Template().Shape.Volumes[0].Name, s.task(TaskID(id)).Shape.Volumes[0].Name
+		if ofJob != ofTask || (ofJob != "data") != isRenamed {
+			t.Errorf("%s mounts %s, and its task %s", id, ofJob, ofTask)
+		}
+	}
+}

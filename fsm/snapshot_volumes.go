@@ -15,7 +15,6 @@ func restoreVolumes(tx *Tx, own, backup View) error {
 		v.Holder = VolumeHolder{}
 		Volumes.Put(tx, v)
 	}
-	renamed := volumeNames{}
 	for saved := range Volumes.Scan(backup, "", "") {
 		name := RestoredVolumeName(own, backup, saved)
 		v, kept := Volumes.Get(own, saved.Namespace+"/"+name)
@@ -25,11 +24,8 @@ func restoreVolumes(tx *Tx, own, backup View) error {
 			v.Left = nil
 			tx.loseVolumeCopy(&v, RollbackRestored)
 		}
-		if name != saved.Name {
-			renamed[saved.Key()] = name
-			if tx.cluster.Level >= VolumeHistoryLevel {
-				v.FormerName = saved.Name
-			}
+		if name != saved.Name && tx.cluster.Level >= VolumeHistoryLevel {
+			v.FormerName = saved.Name
 		}
 		v.Holder = saved.Holder
 		if t := tx.tasks.get(v.Holder.Task); t == nil || t.state.Terminal() {
@@ -40,11 +36,31 @@ func restoreVolumes(tx *Tx, own, backup View) error {
 	for w := range volumeWaiters.Scan(tx, "", "") {
 		tx.wake(w)
 	}
+	if renamed := renamedVolumes(own, backup); len(renamed) > 0 {
+		renamed.inRows(tx, own)
+	}
+	return nil
+}
+
+// renameVolumesInWork makes the backup's tasks and jobs mount its volumes under their new
+// names. It comes before any work is taken from the cluster, which means the cluster's volumes.
+func (m *machine) renameVolumesInWork(own View) error {
+	renamed := renamedVolumes(own, m.tables)
 	if len(renamed) == 0 {
 		return nil
 	}
-	renamed.inRows(tx, own)
-	return errors.Join(renamed.inTasks(tx), renamed.inJobs(tx))
+	changeRestored(m, own, VolumePins, renamed.inPin)
+	return errors.Join(renamed.inTasks(m), renamed.inJobs(m))
+}
+
+func renamedVolumes(own, backup View) volumeNames {
+	renamed := volumeNames{}
+	for saved := range Volumes.Scan(backup, "", "") {
+		if name := RestoredVolumeName(own, backup, saved); name != saved.Name {
+			renamed[saved.Key()] = name
+		}
+	}
+	return renamed
 }
 
 // RestoredVolumeName returns a backed-up volume's own name, unless another volume has that.
@@ -135,7 +151,6 @@ func (names volumeNames) inPin(pin *VolumePin) {
 }
 
 func (names volumeNames) inRows(tx *Tx, own View) {
-	changeRestored(tx, own, VolumePins, names.inPin)
 	changeRestored(tx, own, MemoryVolumes, names.inPin)
 	changeRestored(tx, own, WorkspaceStates, func(w *WorkspaceState) { w.Spec = names.inSpec(w.Spec) })
 	changeRestored(tx, own, WorkspaceSaves, func(s *WorkspaceSave) { s.Spec = names.inSpec(s.Spec) })
