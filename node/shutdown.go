@@ -63,6 +63,7 @@ func (n *Node) drain(ctx context.Context) {
 		if err := n.register(short); err != nil {
 			n.log.Warn("could not yet tell the cluster that this node is draining", "error", err)
 			n.work.Go(func() { _ = n.register(n.ctx) }) // it tells who refuses; else it ends with the node
+			n.work.Go(func() { n.storeResultsAsTheyCome(n.ctx) })
 		}
 		cancel()
 	}

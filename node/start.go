@@ -333,7 +333,7 @@ func (n *Node) startWorker() {
 		err := n.register(ctx)
 		if err == nil { // also where no task can run: a node without a lease counts as lost
 			err = n.worker.Run(ctx)
-			n.storeResults(n.worker.Unreported())
+			n.storeResults()
 		}
 		n.workerEnded(err)
 	}()

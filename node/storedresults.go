@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"time"
 
 	"holdfast/consensus"
 	"holdfast/consensus/storage"
@@ -36,10 +37,29 @@ type storedResults struct {
 	loaded  bool
 	done    bool // the file is gone, or was never there
 	pending []fsm.Report
+
+	writing sync.Mutex // held while this incarnation stores its own
 }
 
-// storeResults runs once the worker has ended. It has then registered, so no earlier results are pending.
-func (n *Node) storeResults(ends []fsm.AttemptReport) {
+// storeResultsAsTheyCome keeps the file current while a stopping node waits for a leader, since it may be killed before it gives up.
+func (n *Node) storeResultsAsTheyCome(ctx context.Context) {
+	for stored := 0; ctx.Err() == nil; {
+		if count := len(n.worker.Unreported()); count != stored {
+			stored = count
+			n.storeResults()
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+// storeResults replaces the file. A worker that has results has registered, so no earlier ones are pending.
+func (n *Node) storeResults() {
+	n.storedResults.writing.Lock()
+	defer n.storedResults.writing.Unlock()
+	ends := n.worker.Unreported()
 	if len(ends) == 0 {
 		return
 	}

@@ -18,8 +18,14 @@ import (
 func TestResultOutlastsAPowerDown(t *testing.T) {
 	suite.Mark(t, suite.Cluster)
 	t.Parallel()
+	t.Run("the worker ends by itself", func(t *testing.T) { checkPowerDown(t, "2s", false) })
+	t.Run("it is killed while it waits for a leader", func(t *testing.T) { checkPowerDown(t, "10m", true) })
+}
+
+func checkPowerDown(t *testing.T, drain string, killed bool) {
+	t.Parallel()
 	ctx := bounded(t)
-	c := start(t, ctx, cluster.Options{Nodes: 1, Env: []string{"HOLDFAST_DRAIN=2s"}})
+	c := start(t, ctx, cluster.Options{Nodes: 1, Env: []string{"HOLDFAST_DRAIN=" + drain}})
 	server, cl, l := c.Nodes[0], dial(t, c), newLedger(t)
 	worker, err := c.GrowWorker(ctx)
 	if err != nil {
@@ -47,6 +53,13 @@ func TestResultOutlastsAPowerDown(t *testing.T) {
 	awaitEffects(2)
 	if err := worker.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
+	}
+	if killed {
+		until(t, ctx, "the result to be stored", func(context.Context) error {
+			_, err := os.Stat(filepath.Join(worker.Dir, "results"))
+			return err
+		})
+		kill(t, worker)
 	}
 	ended(t, ctx, worker)
 
