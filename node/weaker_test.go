@@ -27,6 +27,7 @@ func TestWeakerIsTold(t *testing.T) {
 	}
 	var log bytes.Buffer
 	n := &Node{id: "n1", audit: records, log: hclog.New(&hclog.LoggerOptions{Output: &log}), weaker: []string{"landlock", "time_namespace"}}
+	n.offer.Store(&offer{})
 	n.tellWeaker()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
