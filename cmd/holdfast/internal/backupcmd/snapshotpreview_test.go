@@ -12,12 +12,9 @@ import (
 	"holdfast/cmd/holdfast/internal/cli"
 )
 
-// clientWithPreview connects to a server that has one user, and gives this response to a preview.
+// clientWithPreview connects to a server that gives this response to a preview.
 func clientWithPreview(t *testing.T, status int, preview string) *client.Client {
 	mux := http.NewServeMux()
-	mux.HandleFunc("/v1/users", func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, `{"users": [{"name": "dan"}]}`)
-	})
 	mux.HandleFunc("/v1/snapshot/preview", func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(status)
 		_, _ = io.WriteString(w, preview)
@@ -49,7 +46,7 @@ func TestNamesakeWarning(t *testing.T) {
 	}{
 		{restoreFlags{yes: true}, http.StatusOK, namesake, "in the backup: dan"},
 		{restoreFlags{dryRun: true}, http.StatusOK, namesake, "in the backup: dan"},
-		{restoreFlags{yes: true}, http.StatusBadRequest, "", "Could not compare"},
+		{restoreFlags{yes: true}, http.StatusBadRequest, "", "Could not list what the restore changes"},
 	} {
 		var stderr strings.Builder
 		a := &cli.App{Out: io.Discard, Err: &stderr, Quiet: true}
