@@ -127,7 +127,27 @@ func (m *Manager) schedulePlan(ctx context.Context, c *pipeline.Caller, job *cli
 			return nil, problem.New(client.CodeInvalid, "step %q depends on a task or job, which a schedule would outlive: make that a step too", step.Name)
 		}
 	}
+	if p := dropDefaultTimeouts(plan, job); p != nil {
+		return nil, p
+	}
 	return plan, nil
+}
+
+// dropDefaultTimeouts undoes the namespace's default, so that each tick gets the one of its own time.
+func dropDefaultTimeouts(plan *fsm.JobPlan, job *client.JobSpec) *problem.Error {
+	for i := range plan.Steps {
+		spec := plan.Steps[i].Template()
+		if job.Steps[i].Timeouts.Run != 0 || spec.Shape.RunTimeout == 0 {
+			continue
+		}
+		spec.Shape.RunTimeout = 0
+		sub, p := taskspec.Encode(spec)
+		if p != nil {
+			return p
+		}
+		plan.Steps[i].Spec = sub.Spec
+	}
+	return nil
 }
 
 // AdmitTick implements jobs.Admit.
