@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -14,12 +15,14 @@ import (
 const blockedWait = 15 * time.Second
 
 // awaitDrained waits until a drained node runs nothing and has no unsaved workspace,
-// and reports progress.
+// and reports progress. If another worker takes over its host meanwhile, the wait passes to that.
 func awaitDrained(ctx context.Context, a *cli.App, cl *client.Client, id string, scheduled bool) (*client.Node, error) {
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
 	progress := drainProgress{App: a, noted: map[client.UnsavedWorkspace]bool{}}
 	unblockedAt := time.Now()
+	var heir string // the other node on its host, when this one was last a member
+	var wasRetiring bool
 	for polls := 0; ; polls++ {
 		if polls == 8 {
 			tick.Reset(2 * time.Second) // leaves most of a user's rate limit
@@ -31,8 +34,19 @@ func awaitDrained(ctx context.Context, a *cli.App, cl *client.Client, id string,
 		if !client.WorkspacesBlocked(n.UnsavedWorkspaces) {
 			unblockedAt = time.Now()
 		}
+		if polls == 0 {
+			wasRetiring = n.Retiring // then only its own work is meant
+		}
+		removed := n.State == "removed"
+		if !removed && !wasRetiring {
+			heir = cmp.Or(n.ReplacedBy, n.Replaces)
+		}
 		switch {
-		case scheduled && n.Window == nil:
+		case heir != "" && (n.Retiring || removed):
+			return awaitDrained(ctx, a, cl, heir, scheduled)
+		case scheduled && removed && !wasRetiring:
+			return nil, cli.Exit(cli.ExitConflict, fmt.Errorf("node %s has left the cluster before its scheduled drain was over: if a worker has replaced it, wait for that one", id))
+		case scheduled && n.Window == nil && !removed:
 			return nil, cli.Exit(cli.ExitConflict, fmt.Errorf("node %s was undrained before its scheduled drain was over", id))
 		case scheduled && awaitsWindow(n):
 			unblockedAt = time.Now()
