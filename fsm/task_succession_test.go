@@ -64,6 +64,21 @@ func TestSuccessorGetsWhatItsPredecessorLeaves(t *testing.T) {
 	r.record("succession")
 }
 
+func TestPredecessorsMemoryCountsAgainstItsSuccessor(t *testing.T) {
+	r := newHostRig(t)
+	large := Shape{CPUMillis: 100, MemoryBytes: r.viewOf("old").MemoryBytes / 4 * 3}
+	first, second := r.submit(large), r.submit(large)
+	r.assign(first, 1, "old")
+	r.replace("old", "new")
+	if r.assign(second, 1, "new") {
+		t.Fatal("the host has given out more memory than it has")
+	}
+	r.report(first, 1, "old", AttemptResult{Reason: EndExit})
+	if !r.assign(second, 1, "new") {
+		t.Error("the successor does not get the memory that its predecessor has freed")
+	}
+}
+
 func TestExclusiveJobHasTheWholeHost(t *testing.T) {
 	for _, sharing := range [][2]Sharing{{Exclusive, Shared}, {Shared, Exclusive}} {
 		r := newHostRig(t)
