@@ -69,9 +69,13 @@ func (c *call) awaitResumed(ctx context.Context, w *client.Workspace, timeout *c
 	if err != nil || now.Deadline == nil { // it is being paused again
 		return now, err
 	}
-	stillLeased := ownsLease && w.Deadline != nil && w.Deadline.Equal(*now.Deadline)
-	if !stillLeased && !c.endsWithin(now, timeout) {
+	left := client.Duration(now.Deadline.Sub(c.host.ClusterTime()))
+	if left > max(*timeout, client.Duration(resumeLease)) { // no lease is so long
 		return now, nil
+	}
+	stillLeased := ownsLease && w.Deadline != nil && w.Deadline.Equal(*now.Deadline)
+	if !stillLeased { // it may be another caller's lease, which that one would shorten unless it has changed
+		timeout = new(max(*timeout, left+client.Duration(time.Millisecond)))
 	}
 	return c.updateAsPartOfStart(ctx, now, fsm.WorkspaceOptions{TTL: (*time.Duration)(timeout)})
 }

@@ -21,6 +21,7 @@ func TestTimeoutOfAResumeStartsWhenTheSandboxIsReady(t *testing.T) {
 		"another caller wants more": {state: "stopped", body: `{"timeout":5}`, meanwhile: time.Hour, want: time.Hour},
 		"its node had stopped it":   {state: "stopped", body: `{"timeout":5}`, left: 30 * time.Second, want: 30 * time.Second},
 		"it has longer to run":      {state: "running", body: `{"timeout":5}`, left: time.Hour, want: time.Hour - 20*time.Second},
+		"another caller wants less": {state: "stopped", body: `{"timeout":5}`, meanwhile: 30 * time.Second, want: 30 * time.Second},
 		"another caller resumes it": {state: "running", body: `{"timeout":600}`, left: time.Minute, want: 10 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -47,8 +48,53 @@ func TestTimeoutOfAResumeStartsWhenTheSandboxIsReady(t *testing.T) {
 				return fsm.Result{}, nil
 			}
 			r.expect(r.control("POST /sandboxes/box/connect", c.body), "200 ")
-			if left := r.box.Deadline.Sub(now); left != c.want {
+			if left := r.box.Deadline.Sub(now).Round(time.Second); left != c.want {
 				t.Errorf("%v are left, want %v", left, c.want)
+			}
+		})
+	}
+}
+
+func TestResumeKeepsTheTimeoutOfAnotherCaller(t *testing.T) {
+	for name, c := range map[string]struct {
+		whileQueued, whileStarting bool
+		want                       time.Duration
+	}{
+		"set while it waits for a node":   {whileQueued: true, want: time.Hour},
+		"of a connect that returns first": {whileStarting: true, want: 40 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			now := r.service.host.Now()
+			r.service.host.Now = func() time.Time { return now }
+			r.box.State = "stopped"
+			(*r.box.Labels)[labelStart] = "true"
+			r.handle(startRoute, func(req *http.Request) any {
+				started := r.start(req)
+				if c.whileQueued {
+					r.setDeadline(new(client.Duration(time.Hour)))
+					return r.box
+				}
+				return started
+			})
+			r.handle("POST /v1/workspaces/box/processes", func(*http.Request) any { return client.Process{} })
+			overtake := c.whileStarting
+			r.handle("POST /v1/workspaces/box/exec", func(*http.Request) any { // the ready command
+				if overtake {
+					overtake = false
+					r.mu.Unlock()
+					defer r.mu.Lock()
+					r.expect(r.control("POST /sandboxes/box/connect", `{"timeout":40}`), "200 ")
+				}
+				return client.ExecResult{Reason: "exit"}
+			})
+			r.service.host.Propose = func(_ context.Context, _ string, _ fsm.CommandType, body any) (fsm.Result, error) {
+				r.setDeadline((*client.Duration)(body.(fsm.UpdateWorkspace).Options.TTL))
+				return fsm.Result{}, nil
+			}
+			r.expect(r.control("POST /sandboxes/box/connect", `{"timeout":5}`), "200 ")
+			if left := r.box.Deadline.Sub(now); left < c.want {
+				t.Errorf("%v are left, want at least %v", left, c.want)
 			}
 		})
 	}
