@@ -20,6 +20,8 @@ func TestAgentGetsWhatItAskedFor(t *testing.T) {
 	team := newSweepTeam(t)
 	t.Run("trial", func(t *testing.T) { sweepAfterATrial(t, team) })
 	t.Run("repair", func(t *testing.T) { sweepRepairs(t, team) })
+	t.Run("retried twice", func(t *testing.T) { sweepRetriedTwice(t, team) })
+	t.Run("nothing to remove", func(t *testing.T) { freshOutputsWithoutASource(t, team) })
 	t.Run("scopes", func(t *testing.T) { sweepWithFewScopes(t, team) })
 	t.Run("quota", func(t *testing.T) { sweepNamesTheWorkspaceInItsWay(t, team) })
 	t.Run("eight calls", func(t *testing.T) { sweepAndRepair(t, team, 15) })
@@ -127,6 +129,28 @@ func sweepRepairs(t *testing.T, team sweepTeam) {
 		args["command"] = []string{"true"}
 		s.want("submit_task", args, "error: ", says)
 	}
+}
+
+func sweepRetriedTwice(t *testing.T, team sweepTeam) {
+	s := mcpConnect(t, team.n, team.token(t, "submitter"), "")
+	s.createForTest(team, mcpJSON{"workspace": "repeated"})
+	first := s.want("submit_task", mcpJSON{"command": []string{"false"}, "items": []string{"a"}}, "ok: ")["task_id"]
+	s.awaitSweep(first, `"failed":1`)
+	retry := mcpJSON{"command": []string{"touch", "f"}, "outputs": []string{"f"}, "retry_of": first}
+	second := s.want("submit_task", retry, "ok: ")["task_id"]
+	mcpLacks(t, s.awaitSweep(second, `"succeeded":1`), "also retried")
+	mcpLacks(t, s.awaitSweep(first, fmt.Sprint("have been retried as ", second)), "retry_of")
+
+	third := s.want("submit_task", retry, fmt.Sprint("also retried as ", second))["task_id"]
+	s.awaitSweep(third, `"succeeded":1`)
+	for id, other := range map[any]any{second: third, third: second} {
+		s.want("workspace_write_files", mcpJSON{"workspace": "repeated", "outputs_of": id}, fmt.Sprintf("also retried as %s,", other))
+	}
+}
+
+func freshOutputsWithoutASource(t *testing.T, team sweepTeam) {
+	s := mcpConnect(t, team.n, team.token(t, "submitter"), "")
+	s.want("submit_task", mcpJSON{"command": []string{"touch", "f"}, "outputs": []string{"f"}, "fresh_outputs": true, "wait_seconds": 50}, `"exit_code":0`)
 }
 
 func sweepRetriesCancelledItems(t *testing.T, team sweepTeam) {

@@ -127,7 +127,8 @@ func (c *collector) copySweep(ctx context.Context, id, cursor string) error {
 	}
 	c.listOccupants(ctx)
 	err = c.copyItems(ctx, id, int64(from))
-	labels := c.sweepLabels(j.ID)
+	job := c.findJob(j.ID)
+	labels := labelsOfSweep(&job)
 	occupied := c.earlier.warning(labels[retryLabel] != "")
 	if err != nil {
 		return fmt.Errorf("only %d items were copied, so call again: %w\n%s", c.ItemsCopied, err, occupied)
@@ -137,6 +138,9 @@ func (c *collector) copySweep(ctx context.Context, id, cursor string) error {
 	}
 	if names := labels[staleOutputsLabel]; names != "" {
 		c.warn("Of sweep %s: %s.", j.ID, staleOutputsNote(names))
+	}
+	for _, note := range c.repeatedRetryNotes(&job) {
+		c.warn("Of sweep %s: %s.", j.ID, note)
 	}
 	if len(c.empty) > 0 {
 		c.warn("%d items succeeded, but have no files: %s.", len(c.empty), nameSome(c.empty))

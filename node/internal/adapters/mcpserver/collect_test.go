@@ -29,12 +29,16 @@ func TestCursorsReachEachSuccessfulItemOnce(t *testing.T) {
 		item, next string
 	}{{0, "0001-x", "3"}, {3, "0003-x", "6"}, {6, "0006-x", ""}} {
 		c := collector{call: &call{Client: api}} // its time is up, so it tries one item
+		c.earlier.names = map[string]bool{"0001-x": true}
 		if err := c.copyItems(t.Context(), "j1", want.from); err != nil {
 			t.Fatal(err)
 		}
 		named := strings.Contains(strings.Join(c.Warnings, " "), want.item)
 		if !named || !c.failed || c.ItemsCopied != 0 || c.NextCursor != want.next {
 			t.Errorf("from %d: got %+v, failed %t", want.from, c.collectReport, c.failed)
+		}
+		if warning := c.earlier.warning(false); want.from > 0 && warning != "" {
+			t.Errorf("from %d: it warns of what it has copied itself: %s", want.from, warning)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -28,9 +29,7 @@ type indexedItem struct {
 	text  string
 }
 
-// sweepLabels returns those of a sweep that the API has returned.
-func (c *call) sweepLabels(sweep string) map[string]string {
-	job := c.findJob(sweep)
+func labelsOfSweep(job *fsm.Job) map[string]string {
 	if len(job.Plan.Steps) != 1 {
 		return nil
 	}
@@ -50,6 +49,39 @@ func (c *call) findJob(sweep string) fsm.Job {
 	id, _ := fsm.ParseJobID(sweep) // the API has returned it
 	job, _ := fsm.Jobs.Get(c.host.State, id.Key())
 	return job
+}
+
+// retriesOf returns an owner's sweeps that repair one, oldest first. Whoever may see one of them may see all.
+func (c *call) retriesOf(sweep, owner string) (retries []string) {
+	first := c.findJob(sweep)
+	if first.ID == 0 { // it has been deleted
+		return nil
+	}
+	for later := range fsm.Jobs.Scan(c.host.State.View(), "", "") { // newest first
+		if later.ID <= first.ID {
+			break
+		}
+		isOwn := later.Owner == owner && later.Plan.Namespace == first.Plan.Namespace
+		if isOwn && labelsOfSweep(&later)[retryLabel] == sweep {
+			retries = append(retries, later.ID.String())
+		}
+	}
+	slices.Reverse(retries)
+	return retries
+}
+
+// repeatedRetryNotes warns of a retry whose items another retry of the same sweep has too.
+func (c *call) repeatedRetryNotes(job *fsm.Job) []string {
+	first := labelsOfSweep(job)[retryLabel]
+	if first == "" {
+		return nil
+	}
+	others := slices.DeleteFunc(c.retriesOf(first, job.Owner), func(id string) bool { return id == job.ID.String() })
+	if len(others) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the same items of sweep %s were also retried as %s, so an item may have two results. "+
+		"To count each once, copy these sweeps into one directory", first, nameSome(others))}
 }
 
 // unsuccessfulItems includes those that never got a task. It needs the rights that a summary does.

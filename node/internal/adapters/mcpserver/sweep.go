@@ -132,7 +132,7 @@ func (c *call) reportSweep(ctx context.Context, j *client.Job, cursor string) (r
 	n := j.Tasks
 	r.Counts = map[string]int{"queued": n.Pending, "running": n.Running, "succeeded": n.Succeeded, "failed": n.Failed, "cancelled": n.Cancelled}
 	job := c.findJob(j.ID)
-	notes := append(c.sweepNotes(ctx, &job), j.Warnings...)
+	notes := slices.Concat(c.repeatedRetryNotes(&job), c.sweepNotes(ctx, &job), j.Warnings)
 	for _, step := range j.Steps {
 		if step.WaitingFor != nil && n.Running == 0 {
 			notes = append(notes, step.WaitingFor.String())
@@ -161,12 +161,16 @@ func (c *call) reportSweep(ctx context.Context, j *client.Job, cursor string) (r
 	hasOutputs := slices.ContainsFunc(j.Steps, func(s client.JobStep) bool { return s.HasOutputs })
 	if hasOutputs && j.Terminal() && n.Succeeded > 0 {
 		r.hint("To copy the items' files into a workspace, call workspace_write_files with outputs_of %s.", j.ID)
-		if first := c.sweepLabels(j.ID)[retryLabel]; first != "" {
+		if first := labelsOfSweep(&job)[retryLabel]; first != "" {
 			r.hint("To fill the gaps of sweep %s, copy both into the same directory.", first)
 		}
 	}
 	if j.Terminal() && n.Succeeded < n.Total && isRetryable(&job) {
-		r.hint("To run only the %d unsuccessful items again under their indexes, repeat submit_task with retry_of %s instead of items.", n.Total-n.Succeeded, j.ID)
+		if retries := c.retriesOf(j.ID, job.Owner); len(retries) > 0 {
+			r.hint("Its unsuccessful items have been retried as %s.", nameSome(retries))
+		} else {
+			r.hint("To run only the %d unsuccessful items again under their indexes, repeat submit_task with retry_of %s instead of items.", n.Total-n.Succeeded, j.ID)
+		}
 	}
 	if page.full && j.Terminal() {
 		r.NextCursor = strconv.Itoa(int(skip) + len(page.items))

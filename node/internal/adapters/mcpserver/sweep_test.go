@@ -117,3 +117,15 @@ func TestGatherNamesTenOccupants(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestRetryThatReplacesItemsGetsAdvice(t *testing.T) {
+	o := occupants{names: map[string]bool{"0001-a": true}}
+	const advice = "its own directory"
+	if got := o.warning(true); strings.Contains(got, advice) {
+		t.Errorf("a retry that fills gaps gets %q", got)
+	}
+	o.entered = []string{"0001-a"}
+	if got := o.warning(true); !strings.Contains(got, advice) {
+		t.Errorf("a retry that replaces an item gets %q", got)
+	}
+}
