@@ -164,7 +164,7 @@ func (n *Node) Cause() error { return context.Cause(n.ctx) }
 
 // fail ends the node's work for a reason. The first one counts.
 func (n *Node) fail(err error) {
-	intended := n.leaving.Load() && errors.Is(err, ErrRemoved)
+	intended := errors.Is(err, ErrRemoved) && (n.leaving.Load() || n.folder.wasReplaced())
 	if n.ctx.Err() == nil && !intended {
 		n.log.Error("the node stops", "reason", err)
 	}
