@@ -2,7 +2,6 @@ package featuretest
 
 import (
 	"bytes"
-	"crypto/tls"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -11,8 +10,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"golang.org/x/net/http2"
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
@@ -24,7 +21,7 @@ import (
 type pythonSDK struct {
 	*testing.T
 	node loginNode
-	conn *http2.ClientConn
+	conn *http.ClientConn
 }
 
 type pythonSandbox struct {
@@ -37,9 +34,11 @@ type pythonSandbox struct {
 func newPythonSDK(t *testing.T, n loginNode) pythonSDK {
 	config := n.HTTP.Transport.(*http.Transport).TLSClientConfig.Clone()
 	config.NextProtos = []string{"h2"}
-	socket := accessMust((&tls.Dialer{Config: config}).DialContext(t.Context(), "tcp", n.Addr()))(t)
-	t.Cleanup(func() { socket.Close() })
-	return pythonSDK{t, n, accessMust(new(http2.Transport).NewClientConn(socket))(t)}
+	transport := &http.Transport{TLSClientConfig: config, Protocols: new(http.Protocols)}
+	transport.Protocols.SetHTTP2(true)
+	conn := accessMust(transport.NewClientConn(t.Context(), "https", n.Addr()))(t)
+	t.Cleanup(func() { conn.Close() })
+	return pythonSDK{t, n, conn}
 }
 
 // open sends the API key, or a sandbox's access token if there is one.
