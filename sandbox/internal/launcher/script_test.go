@@ -88,7 +88,7 @@ func TestRuleFD(t *testing.T) {
 // Ubuntu's AppArmor confines whoever creates a user namespace without CAP_SYS_ADMIN.
 // This runs the init's steps up to that call on a disposable thread.
 func TestUserNamespaceIsCreatedWithSysAdmin(t *testing.T) {
-	if os.Geteuid() != 0 {
+	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("needs root")
 	}
 	const user = 2_000_000_000

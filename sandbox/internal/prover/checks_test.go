@@ -15,7 +15,7 @@ import (
 
 func TestOnlyADeviceThatIsUpCountsAsANetwork(t *testing.T) {
 	suite.Mark(t, suite.CgroupV2)
-	if os.Geteuid() != 0 {
+	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("needs root")
 	}
 	err := linux.AwaitThread(func() error {

@@ -34,7 +34,7 @@ func describeTree(t *testing.T, dir string) string {
 }
 
 func TestClearOutputs(t *testing.T) {
-	if os.Geteuid() != 0 {
+	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("a whiteout needs root")
 	}
 	for name, c := range map[string]struct{ layer, upper, outputs, want string }{
