@@ -329,3 +329,6 @@ const ProcessResultsLevel = 13
 
 // SuccessionLevel is the feature level of TokenTerms.Replaces and Successions.
 const SuccessionLevel = 13
+
+// StrictSlurmLevel is the feature level of Spec.StrictSlurm, and of strict partitions.
+const StrictSlurmLevel = 13

@@ -244,6 +244,8 @@ type Spec struct {
 	KillBackground bool `cbor:"500,keyasint,omitempty" level:"12,kill_background"`
 
 	Slurm *SlurmJob `cbor:"520,keyasint,omitempty" level:"12,slurm"`
+	// StrictSlurm marks a Slurm job that was submitted to a strict partition.
+	StrictSlurm bool `cbor:"521,keyasint,omitempty" level:"13,slurm.strict"`
 
 	// FreshOutputs removes the files that Save has in Outputs from each attempt's copy.
 	FreshOutputs bool `cbor:"649,keyasint,omitempty" level:"13,fresh_outputs"`

@@ -48,6 +48,7 @@ type Settings struct {
 	Preemptible bool             `json:"preemptible,omitempty"`
 	SharesWork  bool             `json:"shares_work,omitempty"` // a mount lies under /work
 	SlurmRules  bool             `json:"slurm_rules,omitempty"` // its partition's
+	Strict      bool             `json:"strict,omitempty"`      // likewise
 	Grace       time.Duration    `json:"grace,omitempty"`
 	Devices     map[string]int64 `json:"devices,omitempty"`
 	Umask       int              `json:"umask,omitempty"`

@@ -47,7 +47,8 @@ func (b *builder) pack() {
 	p := &supervisor.Payload{Settings: b.settings, Arguments: b.launch(), Environ: b.exported()}
 	p.Interactive, p.Umask, p.Limits = b.Interactive, b.Umask, b.Limits
 	p.Preemptible, p.Devices, p.Grace = b.step.Preemptible, b.step.Devices, time.Duration(b.step.Timeouts.Grace)
-	p.SlurmRules = b.partition.SlurmRules
+	p.SlurmRules, p.Strict = b.partition.SlurmRules, b.partition.Strict
+	b.slurm.Strict = b.partition.Strict
 	b.checkSearchPath(p.Environ)
 	if zone := b.partition.TimeZone; zone != "" {
 		b.env["TZ"] = zone // after exported, so that the submitter's takes precedence

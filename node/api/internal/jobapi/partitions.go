@@ -3,12 +3,14 @@ package jobapi
 import (
 	"context"
 	"net/http"
+	"slices"
 
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/security/identity"
+	"holdfast/node/internal/work/jobs"
 	"holdfast/node/internal/work/partitions"
 )
 
@@ -31,6 +33,9 @@ func (s *Routes) listPartitions(ctx context.Context, c *core.Call, in *core.Read
 	list.HostAccount = identity.ShowHostAccount(s.manager.Host.AccountOf(c.Principal))
 	if list.HostAccount == nil {
 		list.Offered = nil
+	}
+	if slices.ContainsFunc(list.Partitions, func(p client.Partition) bool { return p.Strict }) {
+		list.Operator = jobs.MayOverride(s.manager.Host, c.Caller)
 	}
 	list.Expiry = partitions.Expiry(s.state, c.Caller, s.manager.Host.ClusterTime())
 	return &core.Reply[client.PartitionList]{Freshness: fresh, Body: list}, nil

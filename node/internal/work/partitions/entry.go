@@ -2,6 +2,7 @@ package partitions
 
 import (
 	"fmt"
+	"slices"
 
 	"holdfast/client"
 	"holdfast/client/units"
@@ -18,6 +19,7 @@ type entry struct {
 func (e entry) partition() client.Partition {
 	p := e.Partition
 	p.Time, p.MaxTime = e.Time.Duration, e.MaxTime.Duration
+	p.SlurmRules = p.SlurmRules || p.Strict // also for clients that do not know strict
 	return p
 }
 
@@ -25,6 +27,9 @@ type entries []entry
 
 // FeatureLevel keeps from older servers what they would ignore, or could not read.
 func (list entries) FeatureLevel() uint32 {
+	if slices.ContainsFunc(list, func(e entry) bool { return e.Strict }) {
+		return fsm.StrictSlurmLevel
+	}
 	for _, e := range list {
 		if e.Time.slurmForm || e.MaxTime.slurmForm || e.Tmp != "" || e.TimeZone != "" || e.SlurmRules || e.Containers || e.JobSocket != nil {
 			return fsm.SlurmLevel

@@ -24,6 +24,7 @@ func convertSlurm(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 		f.Add("slurm.script_sha256", "must have 64 hexadecimal digits")
 	}
 	spec.Slurm = &fsm.SlurmJob{ScriptSHA256: job.ScriptSHA256, Group: job.Group}
+	spec.StrictSlurm = job.Strict
 	if job.Exclusive {
 		spec.Shape.Sharing = fsm.Exclusive
 	}
@@ -103,7 +104,7 @@ func showSlurm(spec *fsm.Spec, t *client.TaskSpec) {
 		return
 	}
 	// The digest is left out, since it would let a colleague test guesses at the script.
-	t.Slurm = &client.SlurmJob{Group: spec.Slurm.Group, Exclusive: spec.Shape.Sharing == fsm.Exclusive}
+	t.Slurm = &client.SlurmJob{Group: spec.Slurm.Group, Exclusive: spec.Shape.Sharing == fsm.Exclusive, Strict: spec.StrictSlurm}
 	for _, c := range spec.Shape.Constraints {
 		if c.Op == fsm.AnyExists {
 			t.Slurm.AnyLabel = append(t.Slurm.AnyLabel, c.Key+"|"+strings.Join(c.Values, "|"))
