@@ -81,7 +81,11 @@ func (l *launcher) write(req *protocol.SandboxRequest, fds []int) ([]string, err
 		s.loopback()
 		s.group = 0
 	}
-	s.do("set hostname", unix.SYS_SETHOSTNAME, "sandbox", len("sandbox"))
+	hostname := "sandbox"
+	if req.Account != nil {
+		hostname = cmp.Or(req.Account.Hostname, hostname)
+	}
+	s.do("set hostname", unix.SYS_SETHOSTNAME, hostname, len(hostname))
 	s.group = protocol.CtlUser
 	s.setIDs(req.As.UID, req.As.GID)
 	if req.Account != nil {
@@ -217,5 +221,9 @@ func (s *script) account(a *protocol.AccountSetup) {
 	if a.Passwd != "" {
 		s.coverFile("/etc/passwd", a.Passwd)
 		s.coverFile("/etc/group", a.Group)
+	}
+	if a.Hostname != "" {
+		s.coverFile("/etc/hostname", a.Hostname+"\n")
+		s.coverFile("/etc/hosts", layout.HostsWith(a.Hostname))
 	}
 }

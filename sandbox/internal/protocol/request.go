@@ -76,6 +76,8 @@ type AccountSetup struct {
 	Groups []uint32 `json:"groups,omitempty"` // the supplementary ones, in the launcher's namespace
 	Passwd string   `json:"passwd,omitempty"` // this and the next cover those of /etc
 	Group  string   `json:"group,omitempty"`
+
+	Hostname string `json:"hostname,omitempty"` // replaces the default, also in /etc
 }
 
 // AttachRequest adds mounts to an init that waits. Its descriptors are a socket for the report,
