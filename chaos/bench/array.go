@@ -54,7 +54,7 @@ func runArray(ctx context.Context, b *bench) error {
 				return fmt.Errorf("%s: %w", r.what, err)
 			}
 			// Right after each, because the machine's speed drifts.
-			bare, err := timeEchoes(ctx, tasks, "sh", "-c", fmt.Sprintf("yes x | head -n %d | xargs -P4 -n1 /bin/echo", tasks))
+			bare, err := xargsEchoes(ctx, tasks)
 			if err != nil {
 				return err
 			}
@@ -102,6 +102,10 @@ func (b *bench) holdfastArray(batch int) runFunc {
 func (b *bench) echoArray(ctx context.Context, c *cluster.Cluster, tasks, batch int) (time.Duration, error) {
 	return timeEchoes(ctx, tasks, "env", "HOLDFAST_TOKEN="+c.AdminToken, b.binary, "run", "--addr", c.Nodes[0].Addr, "--ca-pin", c.CAPin,
 		"--array", fmt.Sprintf("1-%d", tasks), "--batch", strconv.Itoa(batch), "--", "/bin/echo", "x")
+}
+
+func xargsEchoes(ctx context.Context, tasks int) (time.Duration, error) {
+	return timeEchoes(ctx, tasks, "sh", "-c", fmt.Sprintf("yes x | head -n %d | xargs -P4 -n1 /bin/echo", tasks))
 }
 
 func gnuParallel(ctx context.Context, tasks int) (time.Duration, error) {

@@ -74,6 +74,7 @@ func suites() []suite {
 		{"workspaces", "idle workspaces, and creating, saving and forking one, beside runc and cp", runWorkspaces},
 		{"busy-node", "creating a workspace while tasks use every CPU, beside an idle node", runBusyNode},
 		{"released-array", "arrays of short tasks, beside the released version", runReleasedArray},
+		{"short-tasks", "CPU time of short tasks and of commands, beside the released version", runShortTasks},
 		{"saves", "a node's first fork, copying files, and SQLite under automatic saves", runSaves},
 		{"volumes", "a start with a large volume, and publishing a small change", runVolumes},
 		{"cpu-cost", "CPU time of large inputs, outputs and forwarded ports, beside TLS", runCPUCost},
@@ -165,9 +166,27 @@ func parse(args []string, help io.Writer) (options, error) {
 	return o, nil
 }
 
+// tasksLang is the LANG of every task. Loading that locale is a large part of the cost of a program such as echo.
+const tasksLang = "C.UTF-8"
+
+// useTasksLocale gives the compared programs the locale of tasks.
+func useTasksLocale() error {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "LC_") {
+			if err := os.Unsetenv(name); err != nil {
+				return err
+			}
+		}
+	}
+	return os.Setenv("LANG", tasksLang)
+}
+
 func execute(ctx context.Context, args []string, out, log io.Writer) error {
 	o, err := parse(args, log)
 	if err != nil {
+		return err
+	}
+	if err := useTasksLocale(); err != nil {
 		return err
 	}
 	b, err := newBench(o, log)

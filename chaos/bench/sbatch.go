@@ -71,7 +71,7 @@ func (b *bench) compareSbatch(ctx context.Context, slots int) (err error) {
 	loop := fmt.Sprintf(`: >out; for i in $(seq %d); do sbatch --quiet --output=out --open-mode=append --wrap='/bin/echo x'; done
 		until [ "$(wc -l <out)" = %[1]d ] && [ -z "$(squeue --noheader)" ]; do sleep 0.05; done`, jobs)
 	what := fmt.Sprintf("a loop of %d sbatch calls until its jobs have ended, with %d slots", jobs, slots)
-	if err := b.takeTurns(ctx, users, fmt.Sprint("sbatch-loop/", slots), what, loop, b.repeat, 1); err != nil {
+	if err := b.takeTurns(ctx, users, fmt.Sprint("sbatch-loop/", slots), what, loop, b.repeat, 0.9); err != nil {
 		return err
 	}
 	if slots != sbatchSlots[0] {
@@ -79,7 +79,7 @@ func (b *bench) compareSbatch(ctx context.Context, slots int) (err error) {
 			until [ "$(wc -l <out)" = %[1]d ] && [ -z "$(squeue --noheader)" ]; do sleep 0.05; done`, jobs)
 		return errors.Join(
 			b.takeTurns(ctx, users, "sbatch-array", fmt.Sprintf("an array of %d elements, with %d slots", jobs, slots), array, b.repeat, 0.66),
-			b.takeTurns(ctx, users, "srun", "a lone srun", "srun --quiet /bin/true </dev/null", listings, 1.5))
+			b.takeTurns(ctx, users, "srun", "a lone srun", "srun --quiet /bin/true </dev/null", listings, 1))
 	}
 
 	// The first element takes the whole node, and the others wait for it.
@@ -148,16 +148,26 @@ func (b *bench) startForSbatch(ctx context.Context, user *peerNode, slots int) (
 	if _, err := admin.SetSetting(ctx, "rate_limit.overrides", map[string]any{"role:submitter": map[string]int{"general": 6000}}); err != nil {
 		return c, err
 	}
-	binary, err := os.ReadFile(b.binary)
-	if err != nil {
-		return c, err
-	}
-	copied := filepath.Join(user.dir, "holdfast") // the user may not be able to reach the original
-	if err := os.WriteFile(copied, binary, 0o755); err != nil {
-		return c, err
-	}
 	path := strings.Join([]string{user.dir, "/usr/bin", "/bin"}, ":")
 	user.env = []string{"PATH=" + path, "HOLDFAST_ADDR=" + c.Nodes[0].Addr, "HOLDFAST_CA_PIN=" + c.CAPin, "HOLDFAST_TOKEN=" + token}
-	_, err = user.run(ctx, copied, "slurm", "link", user.dir)
-	return c, err
+	return c, b.linkSlurmCommands(ctx, user)
+}
+
+// linkSlurmCommands uses holdfast-client if the build has it. It copies the programs, because the user may not be able to reach them.
+func (b *bench) linkSlurmCommands(ctx context.Context, user *peerNode) error {
+	whole := filepath.Join(user.dir, "holdfast")
+	copies := map[string]string{b.binary: whole}
+	link := []string{"slurm", "link", user.dir}
+	small := filepath.Join(filepath.Dir(b.binary), "holdfast-client")
+	if _, err := os.Stat(small); err == nil {
+		copies[small] = whole + "-client"
+		link = append(link, "--client")
+	}
+	for from, to := range copies {
+		if _, err := program(ctx, "install", from, to); err != nil {
+			return err
+		}
+	}
+	_, err := user.run(ctx, whole, link...)
+	return err
 }

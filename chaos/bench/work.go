@@ -8,7 +8,10 @@ import (
 	"time"
 
 	"holdfast/chaos/bench/figures"
+	"holdfast/chaos/cluster"
 )
+
+const raiseFileRate = "holdfast settings set rate_limit.files 1000\n"
 
 // smallFilesSetup makes the inputs and the image, and lets every node cache the image.
 const smallFilesSetup = `mkdir in
@@ -57,28 +60,38 @@ func runSmallFiles(ctx context.Context, b *bench) error {
 	return b.compareScripts(ctx, smallFilesSetup, smallFilesRatios)
 }
 
-func (b *bench) compareScripts(ctx context.Context, setup string, ratios []scriptRatio) (err error) {
+func (b *bench) smallFiles() int {
+	if b.quick {
+		return 20
+	}
+	return 500
+}
+
+// timeScript runs a shell script as a cluster's admin, and returns its seconds.
+func (b *bench) timeScript(ctx context.Context, c *cluster.Cluster, script string) (float64, error) {
+	const prelude = `export XDG_CACHE_HOME="$PWD"; holdfast() { "$0" "$@"; }; `
 	binary, err := filepath.Abs(b.binary)
 	if err != nil {
-		return err
+		return 0, err
 	}
+	sizes := "LOOPS=2000000 LARGE=300M"
+	if b.quick {
+		sizes = "LOOPS=20000 LARGE=8M"
+	}
+	begun := time.Now()
+	_, err = program(ctx, "env", "-C", folder(c), "HOLDFAST_TOKEN="+c.AdminToken, "HOLDFAST_ADDR="+c.Nodes[0].Addr, "HOLDFAST_CA_PIN="+c.CAPin,
+		"sh", "-ec", fmt.Sprintf("%s%s ITEMS=%d\n%s", prelude, sizes, b.smallFiles(), script), binary)
+	return time.Since(begun).Seconds(), err
+}
+
+func (b *bench) compareScripts(ctx context.Context, setup string, ratios []scriptRatio) (err error) {
 	c, err := b.start(ctx, true, nil)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop(c, folder(c))) }()
-	sizes := "LOOPS=2000000 ITEMS=500 LARGE=300M"
-	if b.quick {
-		sizes = "LOOPS=20000 ITEMS=20 LARGE=8M"
-	}
-	seconds := func(script string) (float64, error) {
-		const prelude = `export XDG_CACHE_HOME="$PWD"; holdfast() { "$0" "$@"; }; `
-		begun := time.Now()
-		_, err := program(ctx, "env", "-C", folder(c), "HOLDFAST_TOKEN="+c.AdminToken, "HOLDFAST_ADDR="+c.Nodes[0].Addr, "HOLDFAST_CA_PIN="+c.CAPin,
-			"sh", "-ec", prelude+sizes+"\n"+script, binary)
-		return time.Since(begun).Seconds(), err
-	}
-	if _, err := seconds("holdfast settings set rate_limit.files 1000\n" + setup); err != nil {
+	seconds := func(script string) (float64, error) { return b.timeScript(ctx, c, script) }
+	if _, err := seconds(raiseFileRate + setup); err != nil {
 		return err
 	}
 	for _, r := range ratios {
