@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 
 	"holdfast/client"
 	"holdfast/client/unixsock"
@@ -20,6 +21,10 @@ const reloadPath = "/reload"
 // withOwnersRoutes adds what only root and the node's own user may ask of it.
 func (n *Node) withOwnersRoutes(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if name, ok := strings.CutPrefix(r.URL.Path, profilesPath); ok && r.Method == http.MethodGet {
+			n.serveProfile(w, r, name)
+			return
+		}
 		if r.Method != http.MethodPost || r.URL.Path != reloadPath {
 			next.ServeHTTP(w, r)
 			return
