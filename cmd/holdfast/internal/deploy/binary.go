@@ -18,6 +18,7 @@ type binary struct {
 	content  []byte
 	checksum string
 	gvisor   *binary // a tar, or nil
+	client   *binary // its holdfast-client, or nil
 }
 
 func newBinary(content []byte) *binary {
@@ -42,11 +43,17 @@ func ReadBinaries(paths []string) (Binaries, error) {
 		if arch == "" {
 			return nil, fmt.Errorf("%s is not a Linux executable for amd64 or arm64: pass one with --binary", path)
 		}
+		if isClient(content) {
+			return nil, fmt.Errorf("%s is %s, which cannot run a node: pass holdfast with --binary, and its client is installed too", path, clientName)
+		}
 		if all[arch] != nil {
 			return nil, fmt.Errorf("%s is a second binary for %s", path, arch)
 		}
 		all[arch] = newBinary(content)
 		if all[arch].gvisor, err = readGVisor(path); err != nil {
+			return nil, err
+		}
+		if all[arch].client, err = readClient(path, content); err != nil {
 			return nil, err
 		}
 	}

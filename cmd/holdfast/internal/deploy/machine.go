@@ -41,6 +41,7 @@ type facts struct {
 	Installed, Staged string // checksums
 	Unit              string // the checksum of its systemd unit
 	GVisor            string // the checksum of the archive that deploy installed
+	Client            string // the checksum of holdfast-client
 	Certificate       []byte
 	Config            []byte
 	HasWorker         bool  // a separate worker shares the host

@@ -20,6 +20,7 @@ case $name in holdfast-worker-*)
   unit=$template
   ;;
 esac
+client=${bin%/*}/holdfast-client
 log=/var/log/$name.log
 pidfile=/run/$name.pid
 needrestart=/etc/needrestart/conf.d/$name.conf
@@ -134,6 +135,7 @@ inspect)
 {"HasWorker": $(flag has_worker), "Cordoned": $(flag test -f $data/deploy-cordoned), "Unit": "$(checksum $unit)",
 "Systemd": $(flag systemd), "PID": $(pid), "Installed": "$(checksum $bin)", "Staged": "$(checksum $bin.new)",
 "LacksE2fsprogs": $(flag brings_e2fsprogs), "GVisor": "$([ ! -f $gvisor/CHECKSUM ] || cat $gvisor/CHECKSUM)",
+"Client": "$(checksum $client)",
 "CanRollBack": $(flag test -f $bin.previous), "Held": $(flag test -f $data/hold-feature-level),
 "Drained": $(flag test -f $data/deploy-drained), "Unverified": $(flag test -f $data/deploy-unverified),
 "Generations": [$(generations)], "Removed": $(flag test -f $data/removed), "Replaced": $(flag test -f $data/replaced),
@@ -146,6 +148,12 @@ stage) # Verifies root's copy, which the login user can no longer change.
   install -D -m 755 "$1" $bin.new
   [ "$(checksum $bin.new)" = "$2" ] || { rm $bin.new; fail "the uploaded binary has the wrong checksum"; }
   sync $bin.new
+  ;;
+client)
+  install -D -m 755 "$1" $client.new
+  [ "$(checksum $client.new)" = "$2" ] || { rm $client.new; fail "the uploaded client has the wrong checksum"; }
+  sync $client.new
+  mv $client.new $client
   ;;
 gvisor) # Sandboxes that are running keep the files that they have open.
   rm -rf $gvisor.new $gvisor.old
@@ -238,6 +246,7 @@ purge) # The directory may be a mount point or a symlink.
   [ ! -d $data ] || find $data/ -xdev -mindepth 1 -delete
   [ ! -f $gvisor/CHECKSUM ] || rm -rf $gvisor
   rm -f $bin $bin.new $bin.previous $unit $needrestart $log $pidfile
+  [ $name != holdfast ] || rm -f $client $client.new
   [ -z "$generation" ] || { rm -rf "${bin%/*}"; rmdir $data 2>/dev/null || true; }
   if systemd; then systemctl daemon-reload; fi
   ;;

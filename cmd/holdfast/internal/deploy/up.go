@@ -154,6 +154,9 @@ func (m *machine) install(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := m.bringClient(ctx); err != nil {
+		return err
+	}
 	m.progress("installed")
 	return m.send(ctx, "config", config)
 }

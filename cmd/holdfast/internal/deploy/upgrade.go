@@ -71,7 +71,16 @@ func (f *Fleet) Upgrade(ctx context.Context) error {
 			return f.rollBack(ctx, m, err)
 		}
 	}
-	return f.commit(ctx)
+	if err := f.commit(ctx); err != nil {
+		return err
+	}
+	return f.each(f.where((*machine).lacksClient), func(m *machine) error {
+		if err := m.bringClient(ctx); err != nil {
+			return err
+		}
+		m.progress("upgraded")
+		return nil
+	})
 }
 
 func (f *Fleet) planUpgrade(ctx context.Context) error {
@@ -98,6 +107,7 @@ func (f *Fleet) planUpgrade(ctx context.Context) error {
 		case m.upgrading():
 			m.actions = []string{"finish upgrade"}
 		}
+		m.planClient()
 		m.planE2fsprogs()
 		return m.requireBinary()
 	})
