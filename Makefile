@@ -33,9 +33,9 @@ help: ## Show this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z0-9-]+:.*## / {printf "  %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
-build: ## Build bin/holdfast
+build: ## Build bin/holdfast, and on Linux bin/holdfast-client
 	@mkdir -p bin
-	CGO_ENABLED=0 $(GO) build -trimpath -toolexec='$(TOOLEXEC)' -ldflags '$(STAMP)' -o $(BIN) ./cmd/holdfast
+	GO='$(GO)' .ci/build $(BIN) '$(STAMP)' -toolexec='$(TOOLEXEC)'
 
 # sudo usually drops Go from the PATH; install then takes what make build left.
 .PHONY: install

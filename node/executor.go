@@ -272,7 +272,7 @@ func (n *Node) sandboxConfig() sandbox.Config {
 		CgroupParent: cmp.Or(n.cfg.Cgroup, n.id[:12]), // several nodes may share a host
 		Warm:         min(1, warm), WarmMax: warm, Root: c.Root, Etc: c.Etc, AllowMissing: c.AllowMissing,
 		HostUsers: host.Users(), AccountUIDs: accountUIDs, AccountGIDs: accountGIDs,
-		Devices: len(c.Devices) > 0 || c.AccountContainers, Logger: n.log.Named("sandbox"),
+		Devices: len(c.Devices) > 0 || c.AccountContainers, Client: clientProgram(), Logger: n.log.Named("sandbox"),
 	})
 }
 

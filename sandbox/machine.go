@@ -54,6 +54,8 @@ type Config struct {
 	GVisor string
 	// Devices prepares for sandboxes with Spec.Devices.
 	Devices bool
+	// Client may be empty.
+	Client ClientProgram
 	// Logger may be nil.
 	Logger hclog.Logger
 }

@@ -40,7 +40,7 @@ func (c *initProcess) openGrants(spec Spec) (files []*os.File, targets []protoco
 		return files, nil, err
 	}
 	if spec.Program != "" {
-		f, err := openSelf(true)
+		f, err := c.rt.client.openOrSelf()
 		if err != nil {
 			return files, nil, err
 		}

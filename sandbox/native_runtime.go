@@ -25,6 +25,7 @@ type Runtime struct {
 	colds                  atomic.Uint64 // inits made for one attempt, for their names
 
 	networks networks
+	client   clientProgram
 
 	mu     sync.Mutex  // before machine.state
 	trial  volumeTrial // the latest
@@ -49,6 +50,7 @@ func newRuntimeOn(host hostFacts, cfg Config, off protocol.Control) (*Runtime, e
 	if err := r.configure(host, cfg, off); err != nil {
 		return nil, err
 	}
+	r.client = clientProgram{ClientProgram: cfg.Client, log: r.log}
 	r.slots = newSlots(r.uidCount)
 	r.start(cfg.CgroupParent, r.killAllOf)
 	return r, nil

@@ -100,6 +100,9 @@ func SomeArgs(c *cobra.Command, args []string) error {
 // LinuxOnly takes the place of a command that runs a node or reads its files, so
 // that users get an explanation instead of "unknown command".
 func LinuxOnly(name string) *cobra.Command {
+	if IsClientProgram {
+		return wholeProgramOnly(name)
+	}
 	return &cobra.Command{
 		Use: name, Short: "(Linux only)", DisableFlagParsing: true,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,6 +15,10 @@ func Sudo(arguments string) string {
 	program := os.Args[0]
 	if binary, err := os.Executable(); err == nil && filepath.Base(binary) != filepath.Base(program) {
 		program = binary // a link such as sbatch takes other arguments
+	}
+	if IsClientProgram {
+		whole, _ := Program(WholeProgram) // without it, the user must install it first
+		program = cmp.Or(whole, WholeProgram)
 	}
 	return fmt.Sprintf(`sudo "$(command -v %q)" %s`, program, arguments)
 }

@@ -244,9 +244,9 @@ func (d *deployment) completeOptions() (err error) {
 		return errors.New("pass either --cordon or --keep-work")
 	}
 	if d.installs && len(d.binaries) == 0 {
-		self, err := os.Executable()
+		self, err := cli.Program(cli.WholeProgram)
 		if err != nil {
-			return err
+			return fmt.Errorf("%w; pass one with --binary", err)
 		}
 		d.binaries = []string{self}
 	}

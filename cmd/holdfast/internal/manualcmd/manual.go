@@ -1,3 +1,5 @@
+//go:build !clientonly
+
 // Package manualcmd writes the command reference and the man pages from the
 // command tree, for make manual and the packages.
 package manualcmd

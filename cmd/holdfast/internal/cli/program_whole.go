@@ -1,0 +1,6 @@
+//go:build !clientonly
+
+package cli
+
+// IsClientProgram reports whether this is holdfast-client.
+const IsClientProgram = false
