@@ -67,6 +67,10 @@ func ReadScript(name, text string) (*Script, error) {
 	switch {
 	case strings.TrimSpace(text) == "":
 		return nil, errors.New("the batch script is empty")
+	case strings.HasPrefix(text, "\uFEFF"):
+		return nil, fmt.Errorf("%s starts with a byte order mark: save it as UTF-8 without one, for example with dos2unix", name)
+	case strings.HasPrefix(text, "\xFF\xFE"), strings.HasPrefix(text, "\xFE\xFF"):
+		return nil, fmt.Errorf("%s starts with the byte order mark of UTF-16: save it as UTF-8, for example with dos2unix", name)
 	case !strings.HasPrefix(text, "#!"):
 		return nil, fmt.Errorf("%s does not look like a batch script: its first line must name an interpreter, as in #!/bin/sh", name)
 	case strings.Contains(text, "\x00"):

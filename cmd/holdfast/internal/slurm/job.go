@@ -161,6 +161,7 @@ func (b *builder) build() *client.JobSpec {
 	}
 	b.chooseStart(name)
 	b.pack()
+	b.checkPathEncoding()
 	b.checkExpiry()
 	b.step.Env = b.env
 	b.step.Labels = map[string]string{Label: b.partition.Name}

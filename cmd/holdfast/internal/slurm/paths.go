@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"holdfast/client"
 	"holdfast/sandbox/supervisor"
@@ -182,4 +183,20 @@ func (b *builder) checkShared(pattern string, write bool) error {
 		}
 	}
 	return fmt.Errorf("%s is not in a directory that the job can use for it; these are writable: %s", file, cmp.Or(strings.Join(shared, ", "), "none"))
+}
+
+// checkPathEncoding refuses the paths whose bytes a spec would replace. It follows pack, since a payload keeps any bytes.
+func (b *builder) checkPathEncoding() {
+	paths := []string{b.step.WorkDir}
+	for _, m := range b.step.Mounts {
+		paths = append(paths, m.Source, m.Target)
+	}
+	for _, variable := range []string{"SLURM_JOB_STDOUT", "SLURM_JOB_STDERR", "SLURM_JOB_STDIN"} {
+		paths = append(paths, supervisor.ExpandName(b.env[variable], map[byte]string{'x': b.Options.Value("job-name")}))
+	}
+	for _, file := range paths {
+		if !utf8.ValidString(file) {
+			b.fail(fmt.Errorf("the path %q is not valid UTF-8: rename it, or convert the script with iconv", file))
+		}
+	}
 }

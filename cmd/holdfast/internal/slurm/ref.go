@@ -1,6 +1,7 @@
 package slurm
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -17,13 +18,18 @@ type Ref struct {
 }
 
 // ParseRef reads 12, 12_3 or 12_[3-5,9].
-func ParseRef(text string) (Ref, error) {
+func ParseRef(text string) (Ref, error) { return parseRef(text, maxElements) }
+
+func parseRef(text string, mostIndexes int) (Ref, error) {
 	job, indexes, hasIndexes := strings.Cut(text, "_")
 	id, err := strconv.ParseUint(job, 10, 60)
 	ref := Ref{Job: int64(id)}
 	if err == nil && hasIndexes && indexes != "*" {
 		indexes, _, _ = strings.Cut(indexes, "%")
-		ref.Indexes, err = ParseIndexes(indexes)
+		ref.Indexes, err = parseIndexes(indexes, mostIndexes)
+	}
+	if errors.Is(err, errTooManyIndexes) {
+		return Ref{}, fmt.Errorf("invalid job id %.40q: %w", text, err)
 	}
 	if err != nil || id == 0 || hasIndexes && indexes != "*" && len(ref.Indexes) == 0 {
 		return Ref{}, fmt.Errorf("invalid job id %.40q", text)

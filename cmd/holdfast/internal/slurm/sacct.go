@@ -234,7 +234,7 @@ func ParseMoment(text string, now time.Time) (time.Time, error) {
 	if m := offsetPattern().FindStringSubmatch(lower); m != nil {
 		unit, ok := map[string]time.Duration{"": time.Second, "second": time.Second, "minute": time.Minute, "hour": time.Hour, "day": day, "week": 7 * day}[strings.TrimSuffix(m[2], "s")]
 		if ok {
-			return now.Add(time.Duration(number(m[1])) * unit), nil
+			return offsetBy(now, number(m[1]), unit), nil
 		}
 	}
 	for _, layout := range []string{timeLayout, "2006-01-02T15:04", "2006-01-02", "01/02/06-15:04:05", "01/02/06-15:04", "01/02/06", "010206"} {

@@ -14,6 +14,10 @@ import (
 // maxShownDependency bounds SLURM_JOB_DEPENDENCY, since a list of thousands of jobs would not fit in a spec.
 const maxShownDependency = 4 << 10
 
+const maxConditions = 10_000
+
+var errTooManyConditions = fmt.Errorf("a job can depend on %d others: use an array", maxConditions)
+
 // conditions gives the client.JobCondition of each kind of dependency.
 var conditions = map[string]string{"after": "started", "afterok": "succeeded", "aftercorr": "succeeded", "afternotok": "failed", "afterany": "finished"}
 
@@ -29,9 +33,10 @@ func parseDependencies(list string) (dependencies []dependency, singleton bool, 
 		return nil, false, errors.New("alternatives with ? are not supported")
 	}
 	previous := "afterany" // the kind of a bare ID, as in afterok:1,2
+	elements := 0
 	for _, entry := range strings.FieldsFunc(list, func(r rune) bool { return r == ',' }) {
 		kind, ids, hasIDs := strings.Cut(entry, ":")
-		if _, err := ParseRef(entry); err == nil || kind == "" {
+		if _, err := parseRef(entry, 0); err == nil || errors.Is(err, errTooManyIndexes) || kind == "" {
 			kind, ids, hasIDs = previous, strings.TrimPrefix(entry, ":"), true
 		}
 		if kind == "singleton" {
@@ -48,10 +53,14 @@ func parseDependencies(list string) (dependencies []dependency, singleton bool, 
 			if delayed && (err != nil || kind != "after") {
 				return nil, false, errors.New("a delay is written as after:ID+MINUTES")
 			}
-			ref, err := ParseRef(id)
+			ref, err := parseRef(id, maxConditions-elements)
+			if errors.Is(err, errTooManyIndexes) {
+				return nil, false, errTooManyConditions
+			}
 			if err != nil {
 				return nil, false, err
 			}
+			elements += len(ref.Indexes)
 			dependencies = append(dependencies, dependency{kind, ref, time.Duration(minutes) * time.Minute})
 		}
 	}
@@ -84,7 +93,6 @@ func (b *builder) chooseStart(name string) {
 }
 
 func (b *builder) addCondition(d dependency) (err error) {
-	const maxConditions = 10_000
 	if d.ref, err = b.Element(d.ref); err != nil {
 		return err
 	}
@@ -92,7 +100,7 @@ func (b *builder) addCondition(d dependency) (err error) {
 	condition := client.JobCondition{Job: d.ref.JobID(), Has: conditions[d.kind], Delay: client.Duration(d.delay)}
 	switch {
 	case len(rules.After)+max(1, len(d.ref.Indexes)) > maxConditions:
-		return fmt.Errorf("a job can depend on %d others: use an array", maxConditions)
+		return errTooManyConditions
 	case d.ref.Indexes != nil:
 		for _, index := range d.ref.Indexes {
 			condition.Index = &index
@@ -129,6 +137,9 @@ func (b *builder) begin() *time.Time {
 	}
 	at, err := parseBegin(o.Value, time.Now())
 	b.check(o, err)
+	if time.Until(at) > maxTime {
+		b.check(o, errors.New("is more than 10 years from now"))
+	}
 	return &at
 }
 

@@ -63,7 +63,12 @@ func parseCount(text string) (int64, error) {
 }
 
 // ParseIndexes reads ranges such as 1-9:2,12, and returns each index once, in ascending order.
-func ParseIndexes(text string) (indexes []int64, err error) {
+func ParseIndexes(text string) ([]int64, error) { return parseIndexes(text, maxElements) }
+
+var errTooManyIndexes = fmt.Errorf("an array has at most %d elements", maxElements)
+
+// parseIndexes expands no range that would make more than most.
+func parseIndexes(text string, most int) (indexes []int64, err error) {
 	if text == "" {
 		return nil, nil
 	}
@@ -82,8 +87,8 @@ func ParseIndexes(text string) (indexes []int64, err error) {
 		if last < first || step == 0 || last > maxIndex {
 			return nil, fmt.Errorf("%q is not an ascending range of indexes up to %d", part, int64(maxIndex))
 		}
-		if int64(len(indexes))+(last-first)/step >= maxElements {
-			return nil, fmt.Errorf("an array has at most %d elements", maxElements)
+		if int64(len(indexes))+(last-first)/step >= int64(most) {
+			return nil, errTooManyIndexes
 		}
 		for index := first; index <= last; index += step {
 			indexes = append(indexes, index)
@@ -252,3 +257,10 @@ func sizeText(mib int64) string {
 }
 
 func itoa[N int | int64 | uint32](n N) string { return strconv.FormatInt(int64(n), 10) }
+
+// offsetBy stops at the years 1970 and 9999. A time.Duration would overflow after 292 years.
+func offsetBy(now time.Time, count int64, unit time.Duration) time.Time {
+	last := time.Date(9999, time.January, 1, 0, 0, 0, 0, time.UTC).Unix()
+	seconds := now.Unix() + count*int64(unit/time.Second)
+	return time.Unix(min(max(seconds, 0), last), int64(now.Nanosecond())).In(now.Location())
+}
