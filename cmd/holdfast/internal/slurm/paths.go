@@ -105,6 +105,7 @@ func (b *builder) choosePaths() {
 		b.share(b.Dir)
 	}
 	b.checkOffered(b.step.WorkDir)
+	b.checkLinks(b.step.WorkDir)
 	if b.Script != nil && b.Script.Path != "" {
 		b.env["SLURM_JOB_COMMAND"] = b.Script.Path
 	}
