@@ -40,6 +40,8 @@ type PartitionNode struct {
 	Devices       Devices  `json:"devices,omitempty"`
 	Features      []string `json:"features,omitempty" doc:"The keys of its labels"`
 
+	SharedGPUSlots int64 `json:"shared_gpu_slots,omitempty" doc:"How many of its gpu units are further slots of the same GPUs, which one job cannot add up"`
+
 	DrainAt *time.Time `json:"drain_at,omitempty" doc:"When its scheduled drain starts"`
 }
 

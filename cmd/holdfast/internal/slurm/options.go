@@ -30,6 +30,9 @@ func (o Option) String() string {
 	return text
 }
 
+// isVariable reports whether an option is from the environment. The place of a directive has a colon.
+func (o Option) isVariable() bool { return o.Where != "" && !strings.Contains(o.Where, ":") }
+
 // Errorf returns an error that names the option and its place.
 func (o Option) Errorf(format string, args ...any) error {
 	return fmt.Errorf("%s: %w", o, fmt.Errorf(format, args...))

@@ -23,6 +23,8 @@ const (
 	nameLabel = "name"
 )
 
+var memoryOptions = []string{"mem", "mem-per-cpu", "mem-per-gpu"}
+
 // count returns an option's number, or fallback.
 func (b *builder) count(name string, fallback int64) int64 {
 	o, ok := b.Options.Last(name)
@@ -48,6 +50,9 @@ func (b *builder) countTasks() {
 	perNode := b.count("ntasks-per-node", 0)
 	b.tasks = b.count("ntasks", max(perNode, 1))
 	o, given := b.Options.Last("ntasks", "ntasks-per-node")
+	if !given {
+		given = b.countTasksByGPUs()
+	}
 	if perNode > 0 && b.tasks > perNode {
 		b.check(o, fmt.Errorf("%d tasks with %d per node need several nodes, but %s", b.tasks, perNode, oneNode))
 	}
@@ -158,24 +163,42 @@ func (b *builder) chooseCPUs() {
 		func(n client.PartitionNode) bool { return n.CPUMillis >= b.cpus*1000 })
 	if b.Options.Has("exclusive") {
 		b.slurm.Exclusive = true
-		if mib, err := parseSize(b.Options.Value("mem")); err == nil {
+		o, _ := b.oneOf(memoryOptions)
+		if mib, err := parseSize(o.Value); err == nil && o.Name == "mem" {
 			b.requireMemory([]string{"mem"}, mib)
 		}
 		b.cpus = max(b.cpus, b.least(func(n client.PartitionNode) int64 { return n.CPUMillis / 1000 }))
+		b.takeAllGPUs()
 	}
+	b.countSlots(perTask)
 	b.step.Resources.CPUMillis = int(min(b.cpus, 1<<20)) * 1000
 	b.step.Resources.PIDs = int(min(basePIDs+pidsPerCPU*b.cpus, 1<<20))
 	b.env["SLURM_CPUS_ON_NODE"], b.env["SLURM_JOB_CPUS_PER_NODE"] = itoa(b.cpus), itoa(b.cpus)
 }
 
-func (b *builder) chooseMemory() {
-	kinds := []string{"mem", "mem-per-cpu", "mem-per-gpu"}
-	o, given := b.Options.Last(kinds...)
-	for _, other := range b.Options {
-		if slices.Contains(kinds, other.Name) && other.Name != o.Name {
-			b.check(o, fmt.Errorf("cannot be combined with %s", other))
+// oneOf returns the option that counts among some that exclude each other. A variable yields to an option of another name.
+func (b *builder) oneOf(names []string) (chosen Option, given bool) {
+	var candidates Options
+	for _, name := range names {
+		if o, ok := b.Options.Last(name); ok {
+			candidates = append(candidates, o)
 		}
 	}
+	if explicit := slices.DeleteFunc(slices.Clone(candidates), Option.isVariable); len(explicit) > 0 {
+		candidates = explicit
+	}
+	if len(candidates) == 0 {
+		return Option{}, false
+	}
+	chosen = candidates[len(candidates)-1]
+	if len(candidates) > 1 {
+		b.check(chosen, fmt.Errorf("cannot be combined with %s", candidates[0]))
+	}
+	return chosen, true
+}
+
+func (b *builder) chooseMemory() {
+	o, given := b.oneOf(memoryOptions)
 	var mib int64
 	if given {
 		var err error
@@ -206,7 +229,7 @@ func (b *builder) chooseMemory() {
 	}
 	mib = min(max(mib, minMemoryMiB), 1<<30)
 	b.step.Resources.MemoryBytes = mib * mebibyte
-	b.requireMemory(kinds, mib)
+	b.requireMemory([]string{o.Name}, mib)
 }
 
 func (b *builder) requireMemory(options []string, mib int64) {

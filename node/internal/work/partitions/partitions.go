@@ -132,6 +132,8 @@ func show(n fsm.NodeView, disk fsm.NodeDisk) client.PartitionNode {
 		Name: cmp.Or(n.Name, string(n.ID)), State: "up", Devices: display.Devices(n.Devices.Total),
 		CPUMillis: int64(n.CPUMillis), UsedCPUMillis: n.UsedCPUMillis, MemoryBytes: int64(n.MemoryBytes),
 	}
+	offer := fsm.DeviceOfferOf(n.Abilities)
+	node.SharedGPUSlots = offer.Units.Count("gpu") - offer.ForOneTask().Count("gpu")
 	switch {
 	case !n.Up():
 		node.State = "down"

@@ -1,0 +1,77 @@
+package slurm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/client"
+)
+
+// This file has what Slurm derives for a job that does not ask for it. Only a strict partition does the same.
+
+// followsSlurm reports whether the partition is strict. In any other, it warns of the difference.
+func (b *builder) followsSlurm(difference string) bool {
+	if !b.partition.Strict && difference != "" {
+		b.cautions = append(b.cautions, difference+", or choose a strict partition")
+	}
+	return b.partition.Strict
+}
+
+// gpuCount reads [MODEL:]COUNT. It returns 0 for anything else, which chooseDevices judges.
+func gpuCount(text string) int64 {
+	n, _ := parseCount(text[strings.LastIndex(text, ":")+1:])
+	return n
+}
+
+// countTasksByGPUs gives a batch job a task for each share of its GPUs. Slurm's srun does not.
+func (b *builder) countTasksByGPUs() (counted bool) {
+	total, each := gpuCount(b.Options.Value("gpus")), gpuCount(b.Options.Value("gpus-per-task"))
+	if b.Interactive || each == 0 || total < each {
+		return false
+	}
+	tasks, difference := total/each, ""
+	if tasks > 1 {
+		difference = fmt.Sprintf("the job has one task, where Slurm derives %d from --gpus and --gpus-per-task: add --ntasks=%[1]d", tasks)
+	}
+	if !b.followsSlurm(difference) {
+		return false
+	}
+	b.tasks = tasks
+	return true
+}
+
+// takeAllGPUs gives an exclusive job as many as each of its possible nodes has.
+func (b *builder) takeAllGPUs() {
+	asked, least := b.step.Devices["gpu"], b.least(gpusForOneJob)
+	someHaveMore := slices.ContainsFunc(b.nodes, func(n client.PartitionNode) bool { return gpusForOneJob(n) > max(asked, least) })
+	if least <= asked && !someHaveMore {
+		return
+	}
+	if !b.followsSlurm(fmt.Sprintf("--exclusive gives the job %d GPUs, where Slurm gives it all of its node's: ask for them with --gpus", asked)) {
+		return
+	}
+	if least > asked {
+		b.step.Devices["gpu"], b.env["SLURM_GPUS_ON_NODE"] = least, itoa(least)
+	}
+	if someHaveMore {
+		b.cautions = append(b.cautions, fmt.Sprintf("--exclusive gives the job %d GPUs, and some of its possible nodes have more: ask for them with --gpus", max(asked, least)))
+	}
+}
+
+func gpusForOneJob(n client.PartitionNode) int64 { return n.Devices["gpu"] - n.SharedGPUSlots }
+
+// countSlots lets mpirun fill the CPUs of a job that names no number of tasks.
+func (b *builder) countSlots(cpusPerTask int64) {
+	slots := b.cpus / cpusPerTask
+	if _, counted := b.env["SLURM_NTASKS"]; counted || slots == b.tasks {
+		return
+	}
+	difference := ""
+	if name := b.firstNamed("mpirun", "mpiexec", "$SLURM_TASKS_PER_NODE", "${SLURM_TASKS_PER_NODE}"); name != "" {
+		difference = fmt.Sprintf("%s finds one slot, where Slurm gives it %d: add --ntasks=%[2]d", name, slots)
+	}
+	if b.followsSlurm(difference) {
+		b.env["SLURM_TASKS_PER_NODE"] = itoa(slots)
+	}
+}
