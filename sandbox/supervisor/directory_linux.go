@@ -23,7 +23,8 @@ const (
 // arguments and variables in /proc. With -p, the shell ignores the user's functions and BASH_ENV.
 const srunStub = `#!/bin/bash -p
 unset TMOUT
-` + liftAddressLimit + `case $1 in -V | --version | -h | --help)
+` + liftAddressLimit + `[[ "$1 $2" != "--mpi list" ]] || set -- --mpi=list
+case $1 in -V | --version | -h | --help | --mpi=list)
   [[ -n $cramped ]] || exec -a srun ` + Program + ` "$1"
   stand_in srun "$1"
   exit

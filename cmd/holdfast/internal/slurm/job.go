@@ -44,6 +44,9 @@ type Submission struct {
 	Limits  supervisor.Limits
 	Environ []string // NAME=VALUE
 
+	// SlurmsReading is nil unless Slurm would take other options, or another script.
+	SlurmsReading *Reading
+
 	// ParentEnviron is set inside a job. It also has the variables that describe that job, which --export can name.
 	ParentEnviron []string
 
@@ -90,6 +93,10 @@ func (b *builder) check(o Option, err error) {
 
 // Job returns the job, and warnings for its submitter. Of several partitions it takes the first that fits.
 func (s *Submission) Job() (*client.JobSpec, []string, error) {
+	cautions, err := s.chooseReading()
+	if err != nil {
+		return nil, nil, err
+	}
 	if err := checkSupported(s.Options); err != nil {
 		return nil, nil, err
 	}
@@ -104,7 +111,7 @@ func (s *Submission) Job() (*client.JobSpec, []string, error) {
 		b := &builder{Submission: s, partition: p, env: map[string]string{}}
 		job := b.build()
 		if b.err == nil {
-			s.Cautions = b.cautions
+			s.Cautions = append(cautions, b.cautions...)
 			return job, b.warnings, nil
 		}
 		err = cmp.Or(err, b.err)
@@ -189,7 +196,7 @@ func (b *builder) describe(name string) {
 		"JOB_NAME": name, "JOB_PARTITION": b.partition.Name, "CLUSTER_NAME": ClusterName, "SUBMIT_DIR": b.Dir, "SUBMIT_HOST": b.Host,
 		"JOB_USER": account.Name, "JOB_UID": itoa(account.UID), "JOB_GID": itoa(account.GID),
 		"JOB_ACCOUNT": b.Options.Value("account"), "JOB_QOS": b.Options.Value("qos"), "JOB_COMMENT": b.Options.Value("comment"),
-		"JOB_CONSTRAINTS": b.Options.Value("constraint"), "JOB_DEPENDENCY": b.shownDependency(),
+		"JOB_CONSTRAINTS": b.Options.Value("constraint"), "JOB_DEPENDENCY": b.shownDependency(), "WCKEY": b.Options.Value("wckey"),
 	} {
 		if value != "" {
 			b.env["SLURM_"+variable] = value

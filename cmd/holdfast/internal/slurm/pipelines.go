@@ -67,6 +67,9 @@ func (b *builder) launch() []string {
 		b.check(o, errors.New("cannot be combined with --pty: ask for the CPUs with --cpus-per-task, and use srun in that shell"))
 	}
 	words := []string{Dir + "/bin/srun"}
+	if b.partition.Strict {
+		words = append(words, "--chdir=.") // the job has already followed SLURM_WORKING_DIR
+	}
 	for _, flag := range []string{"label", "unbuffered", "kill-on-bad-exit"} {
 		if o, ok := b.Options.Last(flag); ok {
 			words = append(words, Option{Name: flag, Value: o.Value}.String())

@@ -21,11 +21,7 @@ import (
 	"holdfast/sandbox/supervisor"
 )
 
-const (
-	// maxScriptBytes is Slurm's limit. What must fit in a job is the compressed script.
-	maxScriptBytes = 4 << 20
-	loginTimeout   = 20 * time.Second
-)
+const loginTimeout = 20 * time.Second
 
 const resourceHelp = `  -p, --partition NAME      also -C for a node's label, -w and -x
   -t, --time TIME           MINUTES, HH:MM:SS or DAYS-HH:MM
@@ -60,12 +56,11 @@ the result, and otherwise gives a warning.
 }
 
 func (in *invocation) sbatch(ctx context.Context) error {
-	script, name, err := in.readScript()
+	ours, slurms, err := in.readCall()
 	if err != nil {
 		return err
 	}
-	s := &slurm.Submission{Script: script, Arguments: in.words[min(1, len(in.words)):]}
-	s.Options = slices.Concat(slurm.Options{{Name: "job-name", Value: name}}, script.Options, slurm.FromEnvironment(in.Env), in.given)
+	s := &slurm.Submission{Script: ours.Script, Options: ours.Options, SlurmsReading: slurms, Arguments: in.words[min(1, len(in.words)):]}
 	spec, warnings, err := in.plan(ctx, s)
 	if err != nil {
 		return err
@@ -120,48 +115,6 @@ func (in *invocation) warnAll(s *slurm.Submission, warnings []string) {
 	for _, warning := range warnings {
 		in.warn("%s", warning)
 	}
-}
-
-// readScript also returns the job's default name.
-func (in *invocation) readScript() (script *slurm.Script, name string, err error) {
-	if in.given.Has("wrap") {
-		if len(in.words) > 0 {
-			return nil, "", errors.New("--wrap takes the whole command as one word, and no script or arguments")
-		}
-		script, err = slurm.ReadScript("--wrap", "#!/bin/sh\n"+in.given.Value("wrap")+"\n")
-		if err == nil {
-			script.Options = nil
-		}
-		return script, "wrap", err
-	}
-	if len(in.words) == 0 {
-		script, err = readScriptFrom("standard input", in.In)
-		return script, "sbatch", err
-	}
-	file, err := os.Open(in.words[0])
-	if found, _ := exec.LookPath(in.words[0]); errors.Is(err, os.ErrNotExist) && found != "" {
-		file, err = os.Open(found)
-	}
-	if err != nil {
-		return nil, "", err
-	}
-	defer file.Close()
-	if script, err = readScriptFrom(in.words[0], file); err != nil {
-		return nil, "", err
-	}
-	script.Path, err = filepath.Abs(file.Name())
-	return script, filepath.Base(in.words[0]), err
-}
-
-func readScriptFrom(name string, r io.Reader) (*slurm.Script, error) {
-	text, err := io.ReadAll(io.LimitReader(r, maxScriptBytes+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(text) > maxScriptBytes {
-		return nil, fmt.Errorf("%s has more than %d MiB", name, maxScriptBytes>>20)
-	}
-	return slurm.ReadScript(name, string(text))
 }
 
 // plan connects, completes a submission with what this machine and the cluster know, and returns its job.

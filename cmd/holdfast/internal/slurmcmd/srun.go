@@ -37,11 +37,17 @@ Inside a batch script, srun runs its command there as a step.
 }
 
 func (in *invocation) srun(ctx context.Context) error {
+	if in.given.Value("mpi") == "list" {
+		_, err := fmt.Fprint(in.Out, "MPI plugin types are...\n\tnone\n")
+		return err
+	}
 	if len(in.words) == 0 {
 		return errors.New("no command was given")
 	}
 	s := &slurm.Submission{Interactive: true, Arguments: in.words}
-	s.Options = slices.Concat(slurm.Options{{Name: "job-name", Value: path.Base(in.words[0])}}, in.given)
+	defaults := slurm.Options{{Name: "job-name", Value: path.Base(in.words[0])}}
+	s.Options = slices.Concat(defaults, in.given)
+	s.SlurmsReading = slurm.WithInputVariables(defaults, in.given, in.Env)
 	spec, warnings, err := in.plan(ctx, s)
 	if err != nil {
 		return err

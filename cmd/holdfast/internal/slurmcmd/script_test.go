@@ -1,0 +1,54 @@
+package slurmcmd
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/slurm"
+)
+
+// called returns an invocation with some variables.
+func called(t *testing.T, c command, args string, env map[string]string) *invocation {
+	t.Helper()
+	in := &invocation{command: c, App: &cli.App{}}
+	in.Env = func(name string) (string, bool) {
+		value, isSet := env[name]
+		return value, isSet
+	}
+	var err error
+	if in.given, in.words, err = slurm.NewParser(c.options).Parse(strings.Fields(args), c.mixed); err != nil {
+		t.Fatal(err)
+	}
+	return in
+}
+
+func TestScriptIsAlsoFoundWhereSlurmLooks(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, file := range []string{"both", "one/both", "top", "one/below", "bin/tool", "folder/x", "one/folder"} {
+		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(file, []byte("#!/bin/sh\n"+file), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for args, want := range map[string]string{
+		"both": "both", "-D . both": "both", "-D one ./both": "both", "-D one both": "both one/both", "-D one top": "top",
+		"-D one below": "one/below", "-D one folder": "one/folder", "tool": "bin/tool", "-D one ./below": "", "absent": "",
+	} {
+		in := called(t, sbatch(), args, map[string]string{"PATH": "bin"})
+		ours, slurms, err := in.readCall()
+		var got []string
+		for _, r := range []*slurm.Reading{ours, slurms} {
+			if err == nil && r != nil {
+				got = append(got, strings.TrimPrefix(r.Script.Text, "#!/bin/sh\n"))
+			}
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s reads %q, want %q: %v", args, got, want, err)
+		}
+	}
+}
