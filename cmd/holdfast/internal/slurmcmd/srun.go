@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"path"
 	"slices"
 	"time"
@@ -19,6 +21,14 @@ import (
 
 // cleanupTimeout bounds what srun still asks of the cluster after its command.
 const cleanupTimeout = 10 * time.Second
+
+const adviceOnLoss = "srun needs its server until the command ends, so use sbatch --wait for work that must outlast a server's restart"
+
+// isCutOff reports whether a command's session has broken, rather than been refused.
+func isCutOff(err error) bool {
+	_, isNetwork := errors.AsType[*net.OpError](err)
+	return isNetwork || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+}
 
 var startPace = poll.Pace{Min: 5 * time.Millisecond, Max: 500 * time.Millisecond}
 
@@ -95,6 +105,12 @@ func (in *invocation) runStep(ctx context.Context, job string, spec *client.JobS
 	streams, restore := execcmd.Streams(ctx, in.App, true, terminal)
 	result, err := in.api.Exec(ctx, task, req, streams)
 	restore()
+	if isCutOff(err) && ctx.Err() == nil {
+		return nil, fmt.Errorf("the connection to the server was lost (%w): %s", err, adviceOnLoss)
+	}
+	if err == nil && result.Reason == "lost" {
+		result.Message += ": " + adviceOnLoss
+	}
 	if err == nil {
 		// This ends the task, which may cut off the response. Without it, the job ends a minute later.
 		_, _ = in.api.Exec(ctx, task, client.ExecRequest{Command: finish, Timeout: client.Duration(time.Second)}, nil)

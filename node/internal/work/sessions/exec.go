@@ -30,6 +30,9 @@ func resultOf(res sandbox.Result) client.ExecResult {
 
 // Lost returns the result of a command whose session broke.
 func Lost(err error) *client.ExecResult {
+	if errors.Is(err, context.Canceled) { // or else the caller has left, and reads no result
+		err = errors.New("the server that relayed this session has stopped, which ended the command")
+	}
 	result := resultOf(sandbox.Result{Reason: sandbox.EndLost, Message: err.Error()})
 	return &result
 }
