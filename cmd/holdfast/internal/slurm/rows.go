@@ -343,7 +343,7 @@ func (r *Row) file(variable string) string {
 
 // Filter selects rows. Empty lists select all.
 type Filter struct {
-	Users, Names, Partitions, Accounts, Nodes, States []string
+	Users, Names, Partitions, Accounts, Nodes, States, QOS, WCKeys []string
 
 	Self []string // names that also stand for the caller, whose account may have another
 }
@@ -358,6 +358,7 @@ func (f *Filter) Apply(rows []Row) []Row {
 		if r.Job != job {
 			ofUser := in(f.Users, r.User()) || in(f.Users, r.variable("JOB_UID", "")) || namesSelf && r.Job.Mine
 			job, matches = r.Job, ofUser && in(f.Names, r.Name()) && in(f.Partitions, r.partition()) && in(f.Accounts, r.variable("JOB_ACCOUNT", ""))
+			matches = matches && in(f.QOS, r.variable("JOB_QOS", "normal")) && in(f.WCKeys, r.variable("WCKEY", ""))
 		}
 		return !matches || !in(f.Nodes, r.node()) || !in(f.States, r.State)
 	})

@@ -23,14 +23,14 @@ func scancel() command {
 	return command{
 		use: "scancel [OPTION...] [ID...]", short: "Cancel batch jobs, or send them a signal",
 		long: `An ID is a job's, or names elements of an array as in 12_3 or 12_[3-5]. A job that has
-ended, or is unknown, is passed over.
+ended, or is unknown, is passed over. Variables such as SCANCEL_STATE give the default filters.
 
-  -u, --user NAME       or --me; also -n, -p, -t, -A and -w. Without IDs and -u, only your jobs
+  -u, --user NAME       or --me; also -n, -p, -t, -A, -q and -w. Without IDs and -u, only your jobs
   -s, --signal SIGNAL   send it to the steps of running jobs instead
   -b, --batch           with -s, to the script alone
   -f, --full            with -s, to the script and its steps`,
 		example: "  holdfast slurm scancel 12 13_4\n  holdfast slurm scancel --me --state PENDING",
-		options: "user|u= me name|jobname|n= partition|p= state|t= account|A= nodelist|w= signal|s= batch|b full|f quiet|Q verbose|v ctld clusters|cluster|M= version|V",
+		options: "user|u= me name|jobname|n= partition|p= state|t= account|A= qos|q= wckey= nodelist|w= signal|s= batch|b full|f quiet|Q verbose|v ctld clusters|cluster|M= version|V",
 		mixed:   true, attempts: writeAttempts, run: (*invocation).scancel,
 	}
 }
@@ -43,11 +43,13 @@ func (in *invocation) scancel(ctx context.Context) error {
 	if slices.ContainsFunc(in.words, func(word string) bool { return strings.Contains(word, ".") }) {
 		return errors.New("a step cannot be cancelled alone: name its job")
 	}
+	in.followCancelVariables()
 	filter, err := in.filter("state", "account")
 	if err != nil {
 		return err
 	}
-	selects := slices.Concat(filter.Users, filter.Names, filter.Partitions, filter.States, filter.Accounts, filter.Nodes)
+	filter.QOS, filter.WCKeys = in.given.List("qos"), in.given.List("wckey")
+	selects := slices.Concat(filter.Users, filter.Names, filter.Partitions, filter.States, filter.Accounts, filter.Nodes, filter.QOS, filter.WCKeys)
 	if len(refs) == 0 && len(selects) == 0 && !in.given.Has("me") {
 		return errNoJob
 	}

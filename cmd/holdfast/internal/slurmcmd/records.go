@@ -117,10 +117,3 @@ func (in *invocation) refs(words []string) ([]slurm.Ref, error) {
 	}
 	return refs, err
 }
-
-// defaultFrom gives an option the value of a variable, unless one of some others is given.
-func (in *invocation) defaultFrom(variable, option string, unless ...string) {
-	if value, _ := in.Env(variable); value != "" && !in.given.Has(append(unless, option)...) {
-		in.given = append(in.given, slurm.Option{Name: option, Value: value, Where: variable})
-	}
-}

@@ -36,6 +36,7 @@ func (in *invocation) squeue(ctx context.Context) error {
 	in.defaultFrom("SQUEUE_FORMAT", "format", "Format", "long")
 	in.defaultFrom("SQUEUE_FORMAT2", "Format", "format", "long")
 	in.defaultFrom("SQUEUE_SORT", "sort")
+	in.noticeIgnoredVariables()
 	filter, err := in.filter("states", "account")
 	if err != nil {
 		return err
@@ -102,6 +103,7 @@ func (in *invocation) sacct(ctx context.Context) error {
 		return fmt.Errorf("unknown argument %q: name jobs with -j", in.words[0])
 	}
 	in.defaultFrom("SACCT_FORMAT", "format", "brief", "long")
+	in.noticeIgnoredVariables()
 	filter, err := in.filter("state", "accounts")
 	if err != nil {
 		return err
@@ -158,6 +160,7 @@ func (in *invocation) sinfo(ctx context.Context) error {
 		return fmt.Errorf("unknown argument %q", in.words[0])
 	}
 	in.defaultFrom("SINFO_FORMAT", "format", "Format", "long", "Node", "summarize")
+	in.noticeIgnoredVariables()
 	if err := in.connect(); err != nil {
 		return err
 	}
