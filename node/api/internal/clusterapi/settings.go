@@ -62,6 +62,9 @@ func (s *Routes) changeSettings(ctx context.Context, c *core.Call, in *core.Body
 	change := fsm.ChangeSettings{IfVersion: req.IfVersion, Comment: req.Comment}
 	for i, name := range names {
 		row, err := settings.Parse(name, raw.Set[name])
+		if err == nil {
+			err = settings.CheckChange(s.state, row)
+		}
 		if err != nil {
 			return nil, problem.New(client.CodeInvalid, "%.64s: %s", name, err)
 		}

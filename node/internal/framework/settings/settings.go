@@ -26,6 +26,7 @@ type Definition struct {
 	Default           json.RawMessage
 	check             func([]byte) error
 	level             func([]byte) uint32
+	checkChange       func(fsm.Reader, []byte) error
 }
 
 // Leveled is a value with fields that the nodes of earlier releases would ignore.
@@ -40,6 +41,22 @@ func (s *Setting[T]) levelOf(text []byte) uint32 {
 		return leveled.FeatureLevel()
 	}
 	return fsm.BaseFeatureLevel
+}
+
+// Gradual is a value with checks that came after a release. They apply only to what differs from the value in force.
+type Gradual[T any] interface{ CheckChange(current T) error }
+
+// CheckChange applies those checks to a result of Parse. A rollback does without them.
+func CheckChange(r fsm.Reader, row fsm.Setting) error {
+	return definitions[row.Name].checkChange(r, []byte(row.JSON))
+}
+
+func (s *Setting[T]) changeError(r fsm.Reader, text []byte) error {
+	v, _ := s.decode(text) // as in levelOf
+	if gradual, ok := any(v).(Gradual[T]); ok {
+		return gradual.CheckChange(s.Get(r))
+	}
+	return nil
 }
 
 var definitions = map[string]Definition{}
@@ -73,7 +90,7 @@ func Define[T any](name, description string, fallback T, validate func(T) error)
 			return err
 		}
 		return validate(v)
-	}, s.levelOf}
+	}, s.levelOf, s.changeError}
 	definitions[name] = s.Definition
 	return s
 }
