@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"holdfast/sandbox/internal/broker"
 )
 
@@ -47,5 +49,23 @@ func TestLongACLsAreBounded(t *testing.T) {
 	o, held := hoard(t, containerRuntime(t), "access rights")
 	if held == 0 || held > hoardLimit/broker.MemoryPerACLByte || !strings.Contains(o.Message, broker.ACLLimitMessage) {
 		t.Errorf("it holds %d MiB: %s", held, o)
+	}
+}
+
+func TestAccountKeepsLongUserAttributes(t *testing.T) {
+	r := accountRuntime(t)
+	a, _ := accountWithHome(t)
+	value := strings.Repeat("v", 2000)
+	for name, owner := range map[string]int{"own": 4001, "foreign": 4002} {
+		mustDo(t, os.WriteFile(a.Home+"/"+name, nil, 0o644), os.Chown(a.Home+"/"+name, owner, labGroup))
+	}
+	mustDo(t, unix.Setxattr(a.Home+"/own", "user.origin", []byte(value), 0))
+	spec := shell(`cd /home; cp --preserve=xattr own copy && echo copied; cp --attributes-only --preserve=xattr own foreign 2>/dev/null || echo refused`)
+	spec.Account = a
+	spec.Mounts = []Mount{{Source: a.Home, Target: "/home", Writable: true}}
+	wantOutput(t, runSpec(t, r, spec), "copied\nrefused\n")
+	got := make([]byte, len(value))
+	if _, err := unix.Getxattr(a.Home+"/copy", "user.origin", got); err != nil || string(got) != value {
+		t.Errorf("the copy has %.20q: %v", got, err)
 	}
 }
