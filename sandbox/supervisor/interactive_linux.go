@@ -94,5 +94,8 @@ func startInteractive() (pid int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	return startTask(strings.Split(string(arguments), "\x00"), env.withSubmitters(strings.Split(string(submitters), "\x00")), files, false)
+	command := strings.Split(string(arguments), "\x00")
+	env = env.withSubmitters(strings.Split(string(submitters), "\x00"))
+	command[0] = orInDirectory(command[0], env["PATH"])
+	return startTask(command, env, files, false)
 }

@@ -39,7 +39,7 @@ func readStep(pipe *os.File, words []string) (*step, environ, error) {
 	if err := cmp.Or(err, settingsErr, pidsErr, nodeErr, defaultsErr); err != nil {
 		return nil, nil, refusal{err}
 	}
-	s, err := parseStep(words, caller, settings.Devices)
+	s, err := parseStep(withInputs(words, caller, settings.Strict), caller, settings.Devices)
 	if err != nil {
 		return nil, nil, refusal{err}
 	}
@@ -53,6 +53,12 @@ func readStep(pipe *os.File, words []string) (*step, environ, error) {
 	if !settings.Interactive && signal.Ignored(unix.SIGINT) {
 		// A shell ignores it for a command in the background. Unlike that, a handler is not inherited.
 		signal.Notify(make(chan os.Signal, 1), unix.SIGINT)
+	}
+	s.prefersPath = settings.Strict
+	if !settings.Strict {
+		for _, warning := range s.differences(caller) {
+			_ = tell("warning", warning) // it fails only once the job is ending
+		}
 	}
 	s.grace = settings.Grace
 	s.stays = s.tasks > 1 || settings.SlurmRules && !s.given.has("pty") && !isTerminal(os.Stdin)
@@ -125,8 +131,11 @@ func (s *step) enter(env environ) error {
 		}
 		env["PWD"], _ = os.Getwd()
 	}
-	// As in Slurm, a program in the working directory comes before the PATH.
-	s.command[0] = findProgram(s.command[0], ".")
+	if s.prefersPath {
+		s.command[0] = orInDirectory(s.command[0], cmp.Or(env["PATH"], s.callersPath))
+	} else {
+		s.command[0] = findProgram(s.command[0], ".")
+	}
 	if !env.has("PATH") {
 		s.command[0] = findProgram(s.command[0], s.callersPath)
 	}

@@ -80,6 +80,7 @@ type step struct {
 	overlaps bool // it need not wait for CPUs
 	fillsJob bool // other steps wait for it
 
+	prefersPath bool     // to a program in its directory
 	callersPath string   // for a task without PATH
 	submitted   []string // the names of the node's variables that the submitter has replaced
 

@@ -79,7 +79,8 @@ func (s *supervisor) addStep(pid int) {
 	s.steps.next++
 	s.sruns[pid] = true
 	// A step that is invalid starts at once, and reports that itself.
-	if step, err := parseStep(words[stubWords:], parseEnviron(variables), s.Devices); err == nil && !step.overlaps {
+	caller := parseEnviron(variables)
+	if step, err := parseStep(withInputs(words[stubWords:], caller, s.Strict), caller, s.Devices); err == nil && !step.overlaps {
 		t.cpus = min(step.tasks*step.cpus, number(s.env["SLURM_CPUS_ON_NODE"]))
 	}
 	s.grant(s.steps.add(t))
