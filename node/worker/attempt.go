@@ -52,6 +52,8 @@ type attempt struct {
 
 	runTimeout time.Duration // the spec's, until the job is updated
 	overtime   time.Duration // see CommandExited
+	priority   uint8         // the spec's, until the job is updated
+	updates    chan struct{} // see Run.Updates
 
 	forced     fsm.EndReason // why we end it; EndNone = it ends by itself
 	why        string        // replaces forcedMessage
@@ -145,7 +147,7 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 		// The number is used up here. Either this is a repeat, and a report changes
 		// nothing; or an older state was restored, which waits for one.
 		if a := w.attempts[item.Key]; a != nil {
-			w.updateTimeout(a, item.Spec)
+			w.adoptUpdate(a, item.Spec)
 			a.lengthenTolerance(item.Tolerance)
 		} else {
 			w.endUnstarted(item.Key, fsm.EndLost, "this worker had an attempt of that number before")
@@ -184,6 +186,8 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 	a.spec = spec
 	a.tolerance = cmp.Or(item.Tolerance, spec.Shape.Tolerance())
 	a.runTimeout = spec.Shape.RunTimeout
+	a.priority = spec.Shape.Priority
+	a.updates = make(chan struct{}, 1)
 	w.joinBatch(a, item.Follows)
 	if !w.capacity.covers(a.demand()) {
 		w.endTooLarge(a)

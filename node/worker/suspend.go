@@ -92,6 +92,7 @@ func (w *Worker) renewDeadlines() {
 			pause := now.Sub(a.until)
 			a.suspended = false
 			a.suspendedFor += pause
+			poke(a.updates)
 			a.active, a.deactivate = context.WithCancel(context.Background())
 			w.metrics.suspended.Dec()
 			w.cfg.Logger.Info("resumed an attempt", "task", a.key.Task, "attempt", a.key.Attempt, "suspended", pause)

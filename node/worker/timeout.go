@@ -61,10 +61,15 @@ func (r Run) TimeLeft() (left time.Duration, ok bool) {
 	return max(0, r.worker.timeLeft(a)), true
 }
 
-// updateTimeout adopts the run timeout of a repeated assignment. The caller holds mu.
-func (w *Worker) updateTimeout(a *attempt, encoded []byte) {
+// adoptUpdate takes the run timeout and the priority of a repeated assignment. The caller holds mu.
+func (w *Worker) adoptUpdate(a *attempt, encoded []byte) {
 	var spec fsm.Spec
-	if a.phase == ended || fsm.Unmarshal(encoded, &spec) != nil || spec.Shape.RunTimeout == a.runTimeout {
+	if a.phase == ended || fsm.Unmarshal(encoded, &spec) != nil {
+		return
+	}
+	a.priority = spec.Shape.Priority
+	poke(a.updates)
+	if spec.Shape.RunTimeout == a.runTimeout {
 		return
 	}
 	a.runTimeout = spec.Shape.RunTimeout
@@ -91,4 +96,22 @@ func (r Run) Timeout() time.Duration {
 	r.worker.mu.Lock()
 	defer r.worker.mu.Unlock()
 	return r.attempt.runTimeout
+}
+
+// Priority is like Timeout, for the attempt's priority.
+func (r Run) Priority() uint8 {
+	if r.worker == nil {
+		return r.Spec.Shape.Priority
+	}
+	r.worker.mu.Lock()
+	defer r.worker.mu.Unlock()
+	return r.attempt.priority
+}
+
+// Updates tells one receiver that Timeout or Priority may have changed, or that a suspension has postponed the timeout.
+func (r Run) Updates() <-chan struct{} {
+	if r.worker == nil {
+		return nil
+	}
+	return r.attempt.updates
 }
