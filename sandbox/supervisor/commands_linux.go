@@ -28,33 +28,32 @@ func runLocally(name string, args []string, env environ) (handled bool, err erro
 	case verb == "show" && strings.HasPrefix(topic, "hostname") && !strings.Contains(subject, "["):
 		_, err = fmt.Println(strings.ReplaceAll(cmp.Or(subject, env["SLURM_JOB_NODELIST"]), ",", "\n"))
 		return true, err
-	case verb == "show" && strings.HasPrefix(topic, "job") && env.isThisJob(subject):
-		return true, showJob(env)
 	case verb == "requeue" && env.isThisJob(topic) && subject == "":
 		return true, requeue()
 	case verb == "update":
-		return updateJob(args, env)
+		return updateJob(args, env), nil
 	case verb == "write" && topic == "batch_script" && env.isThisJob(subject):
 		return true, writeScript(subject, args[len(args)-1])
 	}
 	return false, nil
 }
 
-// updateJob handles the job itself. A new name or comment is bookkeeping, which a job can do without.
-func updateJob(args []string, env environ) (handled bool, err error) {
+// updateJob handles a new name or comment of the job itself. That is bookkeeping, which a job can do without.
+func updateJob(args []string, env environ) (handled bool) {
 	for field, value := range parseEnviron(args) {
 		switch strings.ToLower(field) {
 		case "job", "jobid":
 			handled = env.isThisJob(value) || value != "" && value == env["SLURM_ARRAY_JOB_ID"]
 		case "jobname", "name", "comment", "mailtype", "mailuser":
 		default:
-			err = fmt.Errorf("a job cannot change its %s: see 'holdfast job update'", field)
+			return false
 		}
 	}
-	if handled && err == nil {
+	handled = handled && !slices.ContainsFunc(args, func(word string) bool { return strings.EqualFold(word, "nice") })
+	if handled {
 		fmt.Fprintln(os.Stderr, "scontrol: warning: the update has no effect: a job keeps its name and comment")
 	}
-	return handled, err
+	return handled
 }
 
 // writeScript takes the last argument, which is the job's ID unless a file is named.
@@ -74,27 +73,6 @@ func writeScript(id, file string) error {
 
 func (e environ) isThisJob(id string) bool {
 	return id != "" && (id == e["SLURM_JOB_ID"] || id == e["SLURM_ARRAY_JOB_ID"]+"_"+e["SLURM_ARRAY_TASK_ID"])
-}
-
-func showJob(e environ) error {
-	supervisor, _ := awaitSupervisor()
-	dir, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", supervisor))
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Print(strings.Join([]string{
-		"JobId=" + e["SLURM_JOB_ID"] + " JobName=" + e["SLURM_JOB_NAME"],
-		"UserId=" + e["SLURM_JOB_USER"] + "(" + e["SLURM_JOB_UID"] + ")",
-		"JobState=RUNNING Reason=None",
-		"Restarts=" + cmp.Or(e["SLURM_RESTART_COUNT"], "0"),
-		"Partition=" + e["SLURM_JOB_PARTITION"],
-		"NodeList=" + e["SLURM_JOB_NODELIST"],
-		"NumNodes=1 NumCPUs=" + e["SLURM_CPUS_ON_NODE"],
-		"Command=" + cmp.Or(e["SLURM_JOB_COMMAND"], "(null)"),
-		"WorkDir=" + dir,
-		"StdOut=" + e.logPath(dir),
-	}, "\n   "), "\n\n")
-	return err
 }
 
 func requeue() error {

@@ -30,6 +30,7 @@ const (
 	NoteCancel  = "\x00cancel"  // none is, after all
 	AskStop     = "\x00stop"    // why it has got SIGTERM: the name of an attempt's end, such as timeout
 	AskLimits   = "\x00limits"  // the limits that the job has reached, for its error log
+	AskRecord   = "\x00record"  // its Record; the answer itself is empty
 )
 
 // The commands that others run in a job's sandbox.

@@ -24,12 +24,12 @@ func ReadSelf() (*Self, error) {
 		return nil, nil
 	}
 	settings, settingsErr := readSettings()
-	info, statErr := os.Stat(defaultsFile)
+	record, recordErr := ReadRecord()
 	defaults, err := readDefaults()
-	if err := cmp.Or(err, settingsErr, statErr); err != nil {
+	if err := cmp.Or(err, settingsErr, recordErr); err != nil {
 		return nil, err
 	}
-	return &Self{settings, info.ModTime(), defaults, parseEnviron(os.Environ()).without(defaults).list(), defaults.logPath(defaults["PWD"])}, nil
+	return &Self{settings, record, defaults, parseEnviron(os.Environ()).without(defaults).list(), defaults.logPath(defaults["PWD"])}, nil
 }
 
 func readDefaults() (environ, error) {

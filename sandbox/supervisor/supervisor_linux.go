@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// leastSignalDelay leaves a short job some time to set up its handler for --signal, as Slurm does.
-	leastSignalDelay = 10 * time.Second
 	// remainsPoll is how often a job that is stopping looks for its remaining processes.
 	remainsPoll = 50 * time.Millisecond
 
@@ -28,7 +26,7 @@ const (
 type supervisor struct {
 	*Payload
 	env     environ
-	node    *bufio.Reader // its answers
+	node    nodeLines
 	control *os.File
 	log     *os.File // the script's standard error
 	events  chan func()
@@ -39,6 +37,7 @@ type supervisor struct {
 	sruns   map[int]bool // the processes of the steps that wait or run
 	apart   map[int]int  // those that have left their process group to their task, and its process
 	session session
+	warning warning
 
 	stopping, requeued, cancelled bool
 	refused                       string // the first refusal's message
@@ -47,14 +46,16 @@ type supervisor struct {
 }
 
 func supervise() (err error) {
-	s := &supervisor{env: jobEnviron(), node: bufio.NewReader(os.Stdin), log: os.Stderr, events: make(chan func()), relayed: map[int]int{}, sruns: map[int]bool{}}
+	s := &supervisor{env: jobEnviron(), log: os.Stderr, events: make(chan func()), relayed: map[int]int{}, sruns: map[int]bool{}}
 	s.apart = map[int]int{}
 	s.steps.free = number(s.env["SLURM_CPUS_ON_NODE"])
 	terms := make(chan os.Signal, 1)
 	signal.Notify(terms, syscall.SIGTERM)
-	if s.Payload, err = Unpack(s.node); err != nil {
+	input := bufio.NewReader(os.Stdin)
+	if s.Payload, err = Unpack(input); err != nil {
 		return fmt.Errorf("read the job's script: %w", err)
 	}
+	s.node = readNodeLines(input)
 	if err := s.start(); err != nil {
 		s.report("%v", err)
 		return exitCode(1)
@@ -64,6 +65,8 @@ func supervise() (err error) {
 		select {
 		case event := <-s.events:
 			event()
+		case record := <-s.node.records:
+			s.followRecord(record)
 		case <-terms:
 			s.terminate(s.ask(AskStop))
 		}
@@ -78,6 +81,9 @@ func (s *supervisor) start() (err error) {
 	if err := s.env.writeDefaults(s.Environ); err != nil {
 		return err
 	}
+	if err := s.awaitRecord(); err != nil {
+		return err
+	}
 	s.adopt()
 	// With a disk, the task has a /work of its own. Results that were meant for the site's would vanish there.
 	const writable = 2
@@ -90,10 +96,6 @@ func (s *supervisor) start() (err error) {
 		s.awaitSession()
 	} else if err := s.startScript(); err != nil {
 		return err
-	}
-	if deadline := number(s.env["HOLDFAST_DEADLINE"]); deadline > 0 && s.Signal != "" {
-		delay := time.Until(time.Unix(int64(deadline)-s.SignalSeconds, 0))
-		s.after(max(delay, leastSignalDelay), func() { send(s.Signal, s.SignalTarget, s.script) })
 	}
 	return os.WriteFile(pidsFile, fmt.Appendln(nil, os.Getpid(), s.script), 0o600)
 }
@@ -140,8 +142,7 @@ func (s *supervisor) report(format string, args ...any) {
 // ask returns "" if the node has gone.
 func (s *supervisor) ask(question string) string {
 	fmt.Println(question)
-	answer, _ := s.node.ReadString('\n')
-	return strings.TrimSpace(answer)
+	return <-s.node.answers
 }
 
 // queueRequest puts one of the supervisor's own behind those that the job's processes have made. It may block.

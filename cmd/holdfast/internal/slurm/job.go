@@ -359,5 +359,5 @@ func (b *builder) choosePriority() {
 	if err != nil || nice < 0 {
 		b.check(o, errors.New("want a number that is not negative"))
 	}
-	b.step.Priority = new(defaultPriority - (min(nice, 100*defaultPriority)+99)/100)
+	b.step.Priority = new(priorityOf(nice))
 }

@@ -239,7 +239,13 @@ func (r *Row) elapsed() time.Duration {
 	return max(0, cmp.Or(r.end(), r.now).Sub(r.start()))
 }
 
-func (r *Row) limit() time.Duration { return time.Duration(r.Job.Spec.Timeouts.Run) }
+// limit is 0 for none. An update to UNLIMITED stores the longest timeout.
+func (r *Row) limit() time.Duration {
+	if limit := time.Duration(r.Job.Spec.Timeouts.Run); limit < maxTime {
+		return limit
+	}
+	return 0
+}
 
 func (r *Row) cpus() int { return (r.Job.Spec.Resources.CPUMillis + 999) / 1000 }
 

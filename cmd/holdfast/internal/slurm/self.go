@@ -1,24 +1,23 @@
 package slurm
 
 import (
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/client"
 	"holdfast/sandbox/supervisor"
 )
 
+// startDelay is how much later than its StartTime a job's timer usually starts, at most.
+const startDelay = 2 * time.Second
+
 // OwnRows returns the row of the job that a command runs in, as far as that job knows it.
 // It reports false unless refs name nothing else.
 func OwnRows(self *supervisor.Self, refs []Ref) ([]Row, bool) {
-	env := self.Variables
-	task := client.TaskRecord{
-		ID: env["HOLDFAST_TASK_ID"], Index: number(env["SLURM_ARRAY_TASK_ID"]), State: "running", Attempt: int(number(env["HOLDFAST_ATTEMPT"])),
-		NodeName: env["HOLDFAST_NODE"], StartedAt: &self.Started,
-	}
-	record := client.JobRecord{Mine: true, Started: []client.TaskRecord{task}}
-	record.ID, record.Name, record.State, record.SubmittedAt = env["HOLDFAST_JOB_ID"], env["SLURM_JOB_NAME"], "running", self.Started
-	record.Steps = []client.JobStep{{State: "running", Array: env["SLURM_ARRAY_TASK_ID"] != ""}}
+	record := ownRecord(self)
+	task := record.Started[0]
 	var ownIndexes []int64
 	if record.Steps[0].Array {
 		ownIndexes = []int64{task.Index}
@@ -29,15 +28,45 @@ func OwnRows(self *supervisor.Self, refs []Ref) ([]Row, bool) {
 	if len(refs) == 0 || slices.ContainsFunc(refs, namesOthers) {
 		return nil, false
 	}
-	cpus := number(env["SLURM_CPUS_ON_NODE"])
-	mib := number(env["SLURM_MEM_PER_NODE"]) + cpus*number(env["SLURM_MEM_PER_CPU"]) + self.Devices[client.GPU]*number(env["SLURM_MEM_PER_GPU"])
-	record.Spec = client.TaskSpec{
-		Env: env, WorkDir: env["PWD"], Devices: self.Devices, Labels: map[string]string{Label: env["SLURM_JOB_PARTITION"]}, Priority: new(defaultPriority),
-		Resources: client.Resources{CPUMillis: int(cpus) * 1000, MemoryBytes: mib * mebibyte}, Slurm: &client.SlurmJob{},
-	}
-	if end := number(env["SLURM_JOB_END_TIME"]); end > 0 {
-		record.Spec.Timeouts.Run = client.Duration(time.Unix(end, 0).Sub(self.Started).Round(time.Minute))
-	}
 	rows, err := Rows([]client.JobRecord{record}, nil, false, time.Now())
 	return rows, err == nil
+}
+
+// ownRecord puts a job's variables and the record from its node into the form that the server has.
+func ownRecord(self *supervisor.Self) client.JobRecord {
+	env, facts := maps.Clone(self.Variables), self.Record
+	record := client.JobRecord{Mine: true, Started: []client.TaskRecord{{
+		ID: env["HOLDFAST_TASK_ID"], Index: number(env["SLURM_ARRAY_TASK_ID"]), State: "running", Attempt: 1, Restarts: number(env["SLURM_RESTART_COUNT"]),
+		NodeName: facts.Node, StartedAt: &facts.StartedAt,
+	}}}
+	record.ID, record.Name, record.State, record.SubmittedAt = env["HOLDFAST_JOB_ID"], env["SLURM_JOB_NAME"], "running", facts.SubmittedAt
+	record.Steps = []client.JobStep{{State: "running", Array: env["SLURM_ARRAY_TASK_ID"] != "", Priority: facts.Priority, MaxParallel: facts.MaxParallel}}
+	record.Spec = client.TaskSpec{
+		Env: env, WorkDir: env["PWD"], Devices: self.Devices, Labels: map[string]string{Label: env["SLURM_JOB_PARTITION"]}, Priority: &facts.Priority,
+		Resources: client.Resources{CPUMillis: facts.CPUMillis, MemoryBytes: facts.MemoryBytes}, Slurm: &client.SlurmJob{Strict: self.Strict},
+	}
+	record.Spec.Timeouts.Run = client.Duration(facts.Limit)
+	if !self.Interactive {
+		record.Spec.Command = []string{"sbatch"}
+	}
+	if self.Requeue {
+		record.Spec.RetryExitCodes = []int{requeueCode}
+	}
+	return record
+}
+
+// DescribeSelf is Describe for the row of OwnRows.
+func DescribeSelf(self *supervisor.Self, row Row) []string {
+	if !self.Strict { // the job knows its node by another name, which is also in the names of its logs
+		env, host := row.Job.Spec.Env, self.Variables["SLURMD_NODENAME"]
+		row.Task.NodeName = host
+		for _, name := range []string{"SLURM_JOB_STDOUT", "SLURM_JOB_STDERR", "SLURM_JOB_STDIN"} {
+			env[name] = strings.NewReplacer("%%", "%%", "%N", host).Replace(env[name])
+		}
+	}
+	end, deadline := row.expectedEnd(), time.Unix(self.Record.Deadline, 0)
+	if !end.IsZero() && deadline.Sub(end).Abs() > startDelay { // it has been suspended, or took long to start
+		end = deadline
+	}
+	return row.describe("", end)
 }

@@ -83,6 +83,7 @@ func queueFields() []field[Row] {
 		{'p', "priority", "PRIORITY", func(r *Row) string { return fmt.Sprintf("%.2f", float64(r.Job.Steps[0].Priority)/100) }},
 		{'v', "reservation", "RESERVATION", constant[Row]("(null)")},
 		{'Y', "schednodes", "SCHEDNODES", constant[Row]("(null)")},
+		{'y', "nice", "NICE", func(r *Row) string { return itoa(r.nice()) }},
 		{0, "numtasks", "TASKS", variable("NTASKS", "1")},
 		{0, "tres-alloc tres", "TRES_ALLOC", (*Row).tres},
 		{0, "cluster", "CLUSTER", constant[Row](ClusterName)},
@@ -183,44 +184,4 @@ func sortKey(r *Row, f field[Row]) string {
 		return fmt.Sprintf("%020d", n)
 	}
 	return text
-}
-
-// Describe returns a row as scontrol show job does, in lines. why says in words what it waits for, or why it has ended.
-func (r *Row) Describe(why string) []string {
-	first := "JobId=" + r.rawID()
-	if r.IsArray() {
-		first += fmt.Sprintf(" ArrayJobId=%d ArrayTaskId=%s", r.Number(), r.indexText())
-	}
-	if limit := r.Job.Steps[0].MaxParallel; limit > 0 {
-		first += " ArrayTaskThrottle=" + itoa(limit)
-	}
-	lines := []string{
-		first + " JobName=" + r.Name(),
-		fmt.Sprintf("UserId=%s(%s)", r.User(), r.variable("JOB_UID", "")),
-		fmt.Sprintf("Priority=%d Account=%s QOS=%s", r.Job.Steps[0].Priority, r.variable("JOB_ACCOUNT", "(null)"), r.variable("JOB_QOS", "normal")),
-		fmt.Sprintf("JobState=%s Reason=%s Dependency=%s", r.State, r.reason(), r.dependency()),
-		fmt.Sprintf("Requeue=%d Restarts=%d ExitCode=%s", min(1, len(r.Job.Spec.RetryExitCodes)), r.restarts(), r.exitText()),
-		fmt.Sprintf("RunTime=%s TimeLimit=%s", longTime(r.elapsed()), limitText(r.limit(), longTime, "UNLIMITED")),
-		"SubmitTime=" + timeText(r.Job.SubmittedAt, "Unknown"),
-		fmt.Sprintf("StartTime=%s EndTime=%s", timeText(r.expectedStart(), "Unknown"), timeText(r.expectedEnd(), "Unknown")),
-		"Partition=" + r.partition(),
-		"NodeList=" + r.node(),
-		fmt.Sprintf("NumNodes=1 NumCPUs=%d NumTasks=%s CPUs/Task=%s", r.cpus(), r.variable("NTASKS", "1"), r.variable("CPUS_PER_TASK", "1")),
-		"TRES=" + r.tres(),
-		"Command=" + r.variable("JOB_COMMAND", "(null)"),
-		"WorkDir=" + r.Job.Spec.WorkDir,
-		"StdErr=" + r.file("JOB_STDERR"),
-		"StdIn=" + r.file("JOB_STDIN"),
-		"StdOut=" + r.file("JOB_STDOUT"),
-	}
-	if comment := r.variable("JOB_COMMENT", ""); comment != "" {
-		lines = append(lines, "Comment="+comment)
-	}
-	if why != "" {
-		lines = append(lines, "SystemComment="+why)
-	}
-	for i := range lines {
-		lines[i] = printable(lines[i])
-	}
-	return lines
 }

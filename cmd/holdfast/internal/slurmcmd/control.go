@@ -156,7 +156,7 @@ func (in *invocation) signal(ctx context.Context, rows []slurm.Row, signal strin
 
 func scontrol() command {
 	return command{
-		use: "scontrol [OPTION...] COMMAND", short: "Show, hold, release or requeue batch jobs",
+		use: "scontrol [OPTION...] COMMAND", short: "Show, change, hold, release or requeue batch jobs",
 		long: `  show job [ID]          SystemComment says what it waits for; -o prints one line for each
   show node [NAME]       also show partition [NAME], show config and ping
   show hostnames LIST    expand a list such as gpu[01-04]
@@ -164,10 +164,12 @@ func scontrol() command {
   uhold ID...            likewise, but its owner may release somebody else's hold
   release ID...
   requeue ID...          run it again from the start
+  update JobId=ID TimeLimit=TIME   also +TIME, -TIME or UNLIMITED, and Nice=N
 
-To change a job's limits, use 'holdfast job update'.`,
-		example: "  holdfast slurm scontrol show job 12\n  holdfast slurm scontrol hold 12",
-		options: "oneliner|o details|d all|a quiet|Q verbose|v clusters|cluster|M= local version|V",
+In a strict partition, only an operator can raise a running job's time limit.
+To change other limits, use 'holdfast job update'.`,
+		example: "  holdfast slurm scontrol show job 12\n  holdfast slurm scontrol update JobId=12 TimeLimit=+30",
+		options: "oneliner|o details|d all|a quiet|Q verbose|v clusters|cluster|M= local federation sibling future|F hide version|V",
 		mixed:   true, attempts: writeAttempts, run: (*invocation).scontrol,
 	}
 }
@@ -189,6 +191,8 @@ func (in *invocation) scontrol(ctx context.Context) error {
 			fmt.Fprintln(in.Out, host)
 		}
 		return err
+	case verb == "update":
+		return in.update(ctx)
 	case verb == "ping":
 		return in.showCluster(ctx, verb, nil)
 	case verb == "show" && slices.Contains([]string{"conf", "node", "part"}, topic[:min(4, len(topic))]):
@@ -221,6 +225,11 @@ func (in *invocation) scontrol(ctx context.Context) error {
 	}
 	var failures []error
 	for _, ref := range refs {
+		if verb == "show" {
+			if shown := in.showSelf(ref); shown {
+				continue
+			}
+		}
 		rows, err := in.rowsOf(ctx, ref)
 		if err == nil {
 			err = act(ctx, ref, rows)

@@ -20,7 +20,7 @@ import (
 
 const (
 	errNoSocket slurmError = "other jobs cannot be reached from inside this one: run the command where you submit, or choose a partition that has job_socket"
-	errVerb     slurmError = "want ping, hold, release, requeue, or show with job, node, partition, config or hostnames; see also 'holdfast job update'"
+	errVerb     slurmError = "want ping, hold, release, requeue, update, or show with job, node, partition, config or hostnames; see also 'holdfast job update'"
 )
 
 // childPace is how often a job asks whether one that it waits for has ended.
@@ -101,6 +101,9 @@ func (in *invocation) failsJob(err error, socket bool, mayAwaitChild func() bool
 		return socket && hidesJobs && mayAwaitChild()
 	case "show", "ping", "sinfo", "sacctmgr", "sshare":
 		return false
+	case "update":
+		// A job that cannot change its own limit lacks no work, and the limit ends it visibly.
+		return !in.updatesOnlyItself() && (isRefusal(err) || errors.Is(err, slurm.ErrUnsupportedUpdate))
 	case "sbatch":
 		if !in.submitted && !in.given.Has("test-only") && cannotSubmit(err) {
 			return true
@@ -124,6 +127,18 @@ func (in *invocation) listedRows(ctx context.Context, refs []slurm.Ref, f client
 		}
 	}
 	return rows, err
+}
+
+// showSelf prints the job that scontrol runs in, if ref names it. That needs no server.
+func (in *invocation) showSelf(ref slurm.Ref) (shown bool) {
+	if in.self == nil {
+		return false
+	}
+	own, named := slurm.OwnRows(in.self, []slurm.Ref{ref})
+	if named {
+		in.printEntry(slurm.DescribeSelf(in.self, own[0]))
+	}
+	return named
 }
 
 // hostDir is resolveDir that also follows the host's links, where a job has mounts in their place.

@@ -16,6 +16,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/lib/display"
 	"holdfast/node/rpc"
 	"holdfast/node/worker"
 	"holdfast/sandbox"
@@ -33,6 +34,12 @@ type stored struct {
 	Payload  []byte   `cbor:"1,keyasint"`
 	Env      []string `cbor:"2,keyasint,omitempty"`
 	Restarts int64    `cbor:"3,keyasint,omitempty"`
+
+	// These are for the attempt's supervisor.Record.
+	SubmittedAt int64  `cbor:"4,keyasint,omitempty"`
+	StartedAt   int64  `cbor:"5,keyasint,omitempty"`
+	Node        string `cbor:"6,keyasint,omitempty"`
+	MaxParallel int    `cbor:"7,keyasint,omitempty"`
 }
 
 var fetch = attempt.DefineMethod("slurm.job", func(_ context.Context, h *feature.Host, task *attempt.Task, _ struct{}) (stored, error) {
@@ -43,6 +50,8 @@ var fetch = attempt.DefineMethod("slurm.job", func(_ context.Context, h *feature
 	}
 	spec := j.Plan.Steps[ref.Step].Template()
 	job := stored{Env: spec.Env, Restarts: fsm.Restarts(h.State, task.TaskView)}
+	job.SubmittedAt, job.MaxParallel = j.SubmittedAt, j.Plan.Steps[ref.Step].MaxParallel
+	job.StartedAt, job.Node = task.StartedAt, display.NodeName(h.State, task.Node)
 	if !spec.RunsOnce() { // the supervisor would take a retry that somebody asked for to be a restore
 		job.Restarts += fsm.FindJobTask(h.State, ref, task.Spec.Element.Position).Restarts
 	}
@@ -81,11 +90,11 @@ var Hook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) error {
 	limits.TmpBytes = cmp.Or(limits.TmpBytes, limits.MemoryBytes/2)
 	limits.MemoryBytes += supervisorBytes + srunBytes*int64(limits.CPUMillis/1000)
 	a.Sandbox.Program, a.Sandbox.Command = supervisor.Program, supervisor.Command
-	return connect(a, job.Payload)
+	return connect(a, job.Payload, fixedRecord(a, &job))
 }
 
-// connect gives the supervisor its payload, and answers its questions.
-func connect(a *attempt.Attempt, payload []byte) error {
+// connect gives the supervisor its payload and its record, and answers its questions.
+func connect(a *attempt.Attempt, payload []byte, record supervisor.Record) error {
 	input, answers, err := os.Pipe()
 	if err != nil {
 		return err
@@ -98,11 +107,18 @@ func connect(a *attempt.Attempt, payload []byte) error {
 		_, _ = answers.Write(payload) // writes fail only once the attempt is over
 		var instance sandbox.Instance
 		var questions <-chan string
+		var updates <-chan struct{}
 		for {
 			select {
 			case instance = <-started:
-				questions = notes.questions
+				questions, updates = notes.questions, a.Updates()
+				sendRecord(answers, a, record)
+			case <-updates:
+				sendRecord(answers, a, record)
 			case question := <-questions:
+				if question == supervisor.AskRecord {
+					sendRecord(answers, a, record)
+				}
 				fmt.Fprintln(answers, answer(a, instance, question))
 			case <-closed:
 				return
@@ -134,7 +150,7 @@ func answer(a *attempt.Attempt, instance sandbox.Instance, question string) stri
 		return a.StopReason().String()
 	}
 	reporter, ok := instance.(limitReporter)
-	if !ok {
+	if !ok || question != supervisor.AskLimits {
 		return ""
 	}
 	var limits []string

@@ -44,7 +44,7 @@ func (r *noteReader) take(note string) {
 	switch note {
 	case supervisor.NoteRequeue, supervisor.NoteCancel:
 		r.requeue.Store(note == supervisor.NoteRequeue)
-	case supervisor.AskStop, supervisor.AskLimits:
+	case supervisor.AskStop, supervisor.AskLimits, supervisor.AskRecord:
 		select {
 		case r.questions <- note:
 		default: // the supervisor asks one at a time

@@ -1,0 +1,37 @@
+package slurmjob
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+
+	"holdfast/node/internal/framework/attempt"
+	"holdfast/sandbox/supervisor"
+)
+
+// fixedRecord returns the part of a job's record that stays the same during an attempt.
+// A leader of 0.12.0 sends neither times nor the node's name.
+func fixedRecord(a *attempt.Attempt, job *stored) supervisor.Record {
+	started := cmp.Or(job.StartedAt, time.Now().UnixNano())
+	return supervisor.Record{
+		SubmittedAt: time.Unix(0, cmp.Or(job.SubmittedAt, started)), StartedAt: time.Unix(0, started),
+		Node: cmp.Or(job.Node, a.Host.NodeID), MaxParallel: job.MaxParallel,
+		CPUMillis: int(a.Spec.Shape.CPUMillis), MemoryBytes: int64(a.Spec.Shape.MemoryBytes),
+	}
+}
+
+// sendRecord completes a fixed record with what an update or a suspension can change.
+func sendRecord(w io.Writer, a *attempt.Attempt, record supervisor.Record) {
+	record.Priority, record.Limit = int(a.Priority()), a.Timeout()
+	left, timed := a.TimeLeft()
+	if !timed { // its timer is about to start
+		left = record.Limit
+	}
+	if record.Limit > 0 {
+		record.Deadline = time.Now().Add(left).Unix()
+	}
+	text, _ := json.Marshal(record) // it has only plain values
+	fmt.Fprintf(w, "%s%s\n", supervisor.RecordPrefix, text)
+}
