@@ -51,6 +51,7 @@ test("lists say why a task waits", async () => {
     await see(page, /impossible.*no node fits.*moon/, "tr");
     await inspect(page, `${list}-reason`);
   }
+  assert.doesNotMatch(await page.innerText("main"), /Not listed/);
   await admin("POST", `tasks/${id}/cancel`);
   assertNoErrors();
 });
@@ -68,6 +69,7 @@ test("the queue of a full cluster, for an operator and a tenant", async () => {
   await admin("POST", "namespaces", { name: "genomics", quota: { cpu_millis: 9000, weight: 2 } });
   const sweep = await submit("sweeps", 1, 5000, true);
   await see(page, /sweeps2424 preemptible4,976.*100%.*4 cores20 cores/, "tr");
+  await see(page, /No task of this namespace waits.*Not listed: 4,976 waiting tasks/, "main");
   await submit("genomics", 3, 40);
   await submit("default", 2, 2);
   await see(page, /genomics337.*38%/, "tr");

@@ -205,20 +205,29 @@ function Nodes({ nodes, names }: { nodes: QueueNode[]; names: string[] }) {
   );
 }
 
-function OldestWaiting() {
-  const list = useLive<{ tasks: Task[]; cursor?: string }>(
-    useCan()("list-tasks") && "/v1/tasks?state=queued&waiting=true&spec=true&limit=10",
-  );
-  if (!list.error && !list.data?.tasks.length) return null;
+function Unlisted({ queue, listed }: { queue: QueueView; listed: number }) {
+  const queued = queue.namespaces.reduce((sum, n) => sum + n.delayed, queue.total.waiting);
+  if (queued <= listed) return null;
   return (
-    <Card title="Why tasks wait" note="The oldest queued tasks of the selected namespace.">
+    <p>
+      Not listed: {count(queued - listed, "waiting task")}. They are newer, in other namespaces, or yet to be created by their
+      array. <a href={href("tasks", { state: "queued" })}>All queued tasks</a>
+    </p>
+  );
+}
+
+function OldestWaiting({ queue }: { queue: QueueView }) {
+  const list = useLive<{ tasks: Task[] }>(useCan()("list-tasks") && "/v1/tasks?state=queued&waiting=true&spec=true&limit=10");
+  if (!list.error && (!list.data || list.data.tasks.length + queue.total.waiting === 0)) return null;
+  return (
+    <Card title="Why tasks wait" note="The ten oldest queued tasks of the selected namespace.">
       <Loaded from={list}>
         {(d) => (
           <>
             <Table
               rows={d.tasks}
               id={(t) => t.id}
-              empty="No task waits"
+              empty="No task of this namespace waits"
               columns={{
                 Task: taskLink,
                 State: stateAndReason,
@@ -226,11 +235,7 @@ function OldestWaiting() {
                 Age: (t) => <Elapsed from={t.submitted_at} />,
               }}
             />
-            {d.cursor && (
-              <p>
-                <a href={href("tasks", { state: "queued" })}>All queued tasks</a>
-              </p>
-            )}
+            <Unlisted queue={queue} listed={d.tasks.length} />
           </>
         )}
       </Loaded>
@@ -263,7 +268,7 @@ export function Queue() {
               </Stat>
             </div>
             <Shares queue={q} />
-            <OldestWaiting />
+            <OldestWaiting queue={q} />
             {q.nodes && <Nodes nodes={q.nodes} names={colouredNames(q)} />}
           </>
         )}
