@@ -186,6 +186,10 @@ test-install: ## Install from a fresh clone and run the demo outside it
 ui: ## Rebuild the dashboard's embedded files (needs Node)
 	@.ci/ui build
 
+.PHONY: screenshot
+screenshot: deps build ## Take the README's picture of the dashboard again (needs Node and root)
+	@SCREENSHOTS='$(CURDIR)/docs' TEST_FILE=dashboard_interop_test.go RUN=TestInteropDashboardScreenshot .ci/interop
+
 .PHONY: lint-ui
 lint-ui: ## Lint and type-check the dashboard, and check that its embedded files are current
 	@.ci/ui lint

@@ -31,6 +31,10 @@ func TestInteropDashboardAgents(t *testing.T) { inChromium(t, "agents") }
 
 func TestInteropDashboardProblems(t *testing.T) { inChromium(t, "problems") }
 
+func TestInteropDashboardScreenshot(t *testing.T) {
+	inChromium(t, "screenshot", "HOLDFAST_CPU_MILLIS=4000", "HOLDFAST_MEMORY_BYTES=4294967296")
+}
+
 // inChromium runs a file of node/internal/adapters/ui/web/test against three new nodes.
 // For the files "team" and "work", the browser goes through nginx.
 func inChromium(t *testing.T, name string, env ...string) {
