@@ -25,7 +25,7 @@ import (
 func TestMain(m *testing.M) {
 	sandbox.RunIfChild()
 	programs := map[string]func(){"standin": standIn}
-	for name := range strings.FieldsSeq("holdfast sbatch srun squeue sacct scancel scontrol sinfo sacctmgr sshare") {
+	for name := range strings.FieldsSeq("holdfast sbatch srun salloc squeue sacct scancel scontrol sinfo sacctmgr sshare") {
 		programs[name] = func() { os.Exit(realMain()) }
 	}
 	testscript.Main(m, programs)

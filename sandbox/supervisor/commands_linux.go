@@ -17,7 +17,7 @@ func runLocally(name string, args []string, env environ) (handled bool, err erro
 		return true, stop("cancel")
 	}
 	if name == "salloc" {
-		return true, refuse("salloc is not available: use srun or sbatch")
+		return true, refuse("salloc is not available inside a job: use srun or sbatch")
 	}
 	if name != "scontrol" {
 		return false, nil

@@ -12,8 +12,10 @@ import (
 const (
 	scriptFile   = Dir + "/slurm_script"
 	settingsFile = Dir + "/settings"
-	// An interactive job has these instead of a script.
-	argumentsFile, environFile = Dir + "/arguments", Dir + "/environment"
+	// argumentsFile is what an interactive job has instead of a script.
+	argumentsFile = Dir + "/arguments"
+	// environFile has the submitter's variables, for the commands that are started from outside.
+	environFile = Dir + "/environment"
 	// pidsFile names the supervisor and the script. Clients wait until it is not empty.
 	pidsFile   = Dir + "/pids"
 	turnPrefix = Dir + "/turn."
@@ -37,7 +39,8 @@ if [[ -n $cramped ]]; then
   plan=$(stand_in ` + Program + ` plan $$ $fd $lifted "$@") && exec {fd}>&- && eval "$plan"
   exit
 fi
-[[ -z $lifted ]] || exec /usr/bin/env -i ` + addressLimitVariable + `=$lifted ` + Program + ` step $fd "$@"
+kept="${lifted:+` + addressLimitVariable + `=$lifted}${` + joinedVariable + `:+ ` + joinedVariable + `=1}"
+[[ -z $kept ]] || exec /usr/bin/env -i $kept ` + Program + ` step $fd "$@"
 exec -c ` + Program + ` step $fd "$@"
 `
 
@@ -57,8 +60,9 @@ func fillDir(p *Payload) (*os.File, error) {
 	settings, _ := json.Marshal(p.Settings) // it has only plain values
 	files := map[string]string{settingsFile: string(settings), Dir + "/common": shellFunctions, Dir + "/bin/srun": srunStub}
 	files[Dir+"/bin/scontrol"], files[Dir+"/bin/scancel"] = controlStub, controlStub
+	files[environFile] = strings.Join(p.Environ, "\x00")
 	if p.Interactive {
-		files[argumentsFile], files[environFile] = strings.Join(p.Arguments, "\x00"), strings.Join(p.Environ, "\x00")
+		files[argumentsFile] = strings.Join(p.Arguments, "\x00")
 	} else {
 		files[scriptFile] = p.Script
 	}

@@ -42,6 +42,10 @@ func runProgram(name string, args []string) error {
 		return supervise()
 	case name == "interactive":
 		return runInteractive()
+	case name == "join":
+		exit("srun", joinJob())
+	case name == "allocation":
+		return holdAllocation()
 	case name == "task" && len(args) > 0:
 		return becomeTask(args, parseEnviron(os.Environ()))
 	case name == "step" && len(args) > 0:

@@ -37,7 +37,7 @@ func (s *supervisor) awaitSession() {
 
 func (s *supervisor) serveSession(verb, argument string) {
 	switch verb {
-	case "attach":
+	case "attach", "hold":
 		s.session = attached
 		go func() {
 			if await, err := watchProcess(number(argument)); err == nil {

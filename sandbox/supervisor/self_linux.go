@@ -37,8 +37,12 @@ func readDefaults() (environ, error) {
 	return parseEnviron(strings.Split(string(text), "\x00")), err
 }
 
-// FailJob makes the job fail even if its script goes on and succeeds.
+// FailJob makes the job fail even if its script goes on and succeeds. A mistake
+// of somebody who looks into the job from outside leaves none of its work undone.
 func FailJob(message string) {
+	if hasJoined() {
+		return
+	}
 	_ = tell("refused", message) // without a supervisor, the job is ending anyway
 }
 

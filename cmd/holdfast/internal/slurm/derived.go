@@ -27,7 +27,7 @@ func gpuCount(text string) int64 {
 // countTasksByGPUs gives a batch job a task for each share of its GPUs. Slurm's srun does not.
 func (b *builder) countTasksByGPUs() (counted bool) {
 	total, each := gpuCount(b.Options.Value("gpus")), gpuCount(b.Options.Value("gpus-per-task"))
-	if b.Interactive || each == 0 || total < each {
+	if b.isStep() || each == 0 || total < each {
 		return false
 	}
 	tasks, difference := total/each, ""

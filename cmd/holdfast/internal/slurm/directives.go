@@ -27,7 +27,7 @@ const (
 	// SbatchOptions are those of sbatch and of directives.
 	SbatchOptions = honoured + " " + ignored + " " + unsupported + " array|a= wrap= parsable wait|W test-only ignore-pbs"
 	// SrunOptions are those of srun outside a job.
-	SrunOptions = honoured + " " + ignored + " " + unsupported + " pty label|l unbuffered|u mpi= cpu-bind= kill-on-bad-exit|K exact overlap preserve-env|E"
+	SrunOptions = honoured + " " + ignored + " " + unsupported + " pty label|l unbuffered|u mpi= cpu-bind= kill-on-bad-exit|K exact overlap preserve-env|E jobid!="
 )
 
 // inputVariables gives the option that each variable with the prefix SBATCH_ sets.

@@ -33,6 +33,7 @@ type Submission struct {
 	Script      *Script // nil if Interactive
 	Arguments   []string
 	Interactive bool // the job waits for StepCommands, which run Arguments
+	Allocation  bool // it is Interactive, but waits for supervisor.AllocationCommand instead
 
 	Cluster *client.PartitionList
 	Host    string // the submitter's
@@ -66,6 +67,9 @@ type Submission struct {
 	// Cautions are set by Job. They warn of what is harmless to most scripts, so they must not get in the way of a job's ID.
 	Cautions []string
 }
+
+// isStep reports whether the job is that of an srun, and so is one step.
+func (s *Submission) isStep() bool { return s.Interactive && !s.Allocation }
 
 // builder makes a job for one partition. It keeps the first error, and goes on with harmless values.
 type builder struct {

@@ -82,6 +82,7 @@ type Parser struct {
 
 // NewParser takes options separated by white space. Each has its long name, then
 // any other spellings after "|", and last "=" if it needs a value, as in "jobs|job|j=".
+// A spelling that ends in "!" cannot be abbreviated, so it makes no prefix of an older option ambiguous.
 func NewParser(options string) *Parser {
 	p := &Parser{flags: pflag.NewFlagSet("", pflag.ContinueOnError), names: map[string]string{}}
 	p.flags.SetOutput(io.Discard)
@@ -89,7 +90,7 @@ func NewParser(options string) *Parser {
 	for option := range strings.FieldsSeq(options + " help") {
 		option, needsValue := strings.CutSuffix(option, "=")
 		spellings := strings.Split(option, "|")
-		flag := &pflag.Flag{Name: spellings[0]}
+		flag := &pflag.Flag{Name: strings.TrimSuffix(spellings[0], "!")}
 		if !needsValue {
 			flag.NoOptDefVal = noValue
 		}
@@ -110,9 +111,13 @@ func (p *Parser) complete(_ *pflag.FlagSet, prefix string) pflag.NormalizedName 
 	if name, ok := p.names[prefix]; ok {
 		return pflag.NormalizedName(name)
 	}
+	if name, ok := p.names[prefix+"!"]; ok {
+		return pflag.NormalizedName(name)
+	}
 	var candidates []string
 	for spelling, name := range p.names {
-		if strings.HasPrefix(spelling, prefix) && !slices.Contains(candidates, name) {
+		abbreviates := strings.HasPrefix(spelling, prefix) && !strings.HasSuffix(spelling, "!")
+		if abbreviates && !slices.Contains(candidates, name) {
 			candidates = append(candidates, name)
 		}
 	}

@@ -58,6 +58,9 @@ func (b *builder) pack() {
 		return
 	}
 	b.step.Slurm, b.step.Command = &b.slurm, []string{"srun"}
+	if b.Allocation {
+		b.step.Command = []string{"salloc"}
+	}
 	if !b.Interactive {
 		p.Script, b.step.Command = b.Script.Text, []string{"sbatch"}
 	}

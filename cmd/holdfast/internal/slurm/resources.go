@@ -57,7 +57,7 @@ func (b *builder) countTasks() {
 		b.check(o, fmt.Errorf("%d tasks with %d per node need several nodes, but %s", b.tasks, perNode, oneNode))
 	}
 	b.env["SLURM_TASKS_PER_NODE"] = itoa(b.tasks)
-	if given || b.Interactive {
+	if given || b.isStep() {
 		b.env["SLURM_NTASKS"], b.env["SLURM_NPROCS"] = itoa(b.tasks), itoa(b.tasks)
 	}
 	if perNode > 0 {

@@ -94,7 +94,7 @@ func (l *linker) link(dir string) (links []string, err error) {
 		case l.moves && info.Mode().Type() == os.ModeSymlink && sameFile(path, l.other):
 			moved = append(moved, path)
 		case l.isOurs(path):
-		case slices.Contains([]string{"sacctmgr", "sshare"}, c.name()):
+		case slices.Contains([]string{"sacctmgr", "sshare", "salloc"}, c.name()):
 			continue // a site may have its own stand-in
 		default:
 			return nil, cli.Exit(cli.ExitConflict, fmt.Errorf("%s exists, and is not this program: remove it, or choose another directory", path))

@@ -61,7 +61,7 @@ type command struct {
 }
 
 func commands() []command {
-	return []command{sbatch(), srun(), squeue(), sacct(), scancel(), scontrol(), sinfo(), sacctmgr(), sshare()}
+	return []command{sbatch(), srun(), salloc(), squeue(), sacct(), scancel(), scontrol(), sinfo(), sacctmgr(), sshare()}
 }
 
 func (c command) name() string { return strings.Fields(c.use)[0] }

@@ -36,12 +36,14 @@ func srun() command {
 	return command{
 		use: "srun [OPTION...] COMMAND [ARGUMENT...]", short: "Run a command as a job, with your input and output",
 		long: `It exits with the command's code. Ctrl-C or a lost connection ends the job.
-Inside a batch script, srun runs its command there as a step.
+Inside a batch script, srun runs its command there as a step. In the shell of salloc,
+and with --jobid, it runs a step in that job, which goes on if srun ends.
 
+      --jobid ID            a running job of yours; add --overlap to start at once beside its steps
       --pty                 run it in a terminal
   -n, --ntasks N            start N copies on one node; -l labels their lines, and -K stops all if one fails
 ` + resourceHelp,
-		example: "  holdfast slurm srun -c 4 make test\n  holdfast slurm srun --gpus 1 --pty bash",
+		example: "  holdfast slurm srun -c 4 make test\n  holdfast slurm srun --gpus 1 --pty bash\n  holdfast slurm srun --jobid 12 --overlap --pty bash",
 		options: slurm.SrunOptions, attempts: writeAttempts, run: (*invocation).srun,
 	}
 }
@@ -53,6 +55,13 @@ func (in *invocation) srun(ctx context.Context) error {
 	}
 	if len(in.words) == 0 {
 		return errors.New("no command was given")
+	}
+	id, task, err := in.jobToJoin()
+	if err != nil {
+		return err
+	}
+	if id != "" {
+		return in.join(ctx, id, task)
 	}
 	s := &slurm.Submission{Interactive: true, Arguments: in.words}
 	defaults := slurm.Options{{Name: "job-name", Value: path.Base(in.words[0])}}
@@ -69,12 +78,12 @@ func (in *invocation) srun(ctx context.Context) error {
 	s.Cautions = append(s.Cautions, job.Warnings...)
 	in.warnAll(s, append(warnings, serverWarnings(job)...))
 	result, err := in.runStep(ctx, job.ID, spec)
-	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
-	defer cancel()
 	if err != nil {
-		_, _ = in.api.CancelJob(cleanup, job.ID) // if that fails too, the job ends for lack of its step
+		in.abandon(ctx, job.ID)
 		return err
 	}
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
 	// The job's own end says whether a limit or a cancellation stopped the command.
 	if ended, err := in.api.WaitJob(cleanup, job.ID, nil); err == nil && (ended.State != "succeeded" || len(ended.Warnings) > 0) {
 		rows, _ := in.rowsOf(cleanup, slurm.Ref{Job: slurm.Number(job.ID)})
@@ -98,11 +107,24 @@ func (in *invocation) runStep(ctx context.Context, job string, spec *client.JobS
 		return nil, err
 	}
 	run, finish := slurm.StepCommands(spec)
-	req, terminal := client.ExecRequest{Command: run}, in.given.Has("pty")
+	result, err := in.execAttached(ctx, task, client.ExecRequest{Command: run})
+	if err == nil {
+		// This ends the task, which may cut off the response. Without it, the job ends a minute later.
+		_, _ = in.api.Exec(ctx, task, client.ExecRequest{Command: finish, Timeout: client.Duration(time.Second)}, nil)
+	}
+	return result, err
+}
+
+// execAttached runs a command with srun's streams.
+func (in *invocation) execAttached(ctx context.Context, task string, req client.ExecRequest) (*client.ExecResult, error) {
+	terminal := in.given.Has("pty")
 	if terminal {
 		req.Terminal = new(execcmd.TerminalSize())
 	}
 	streams, restore := execcmd.Streams(ctx, in.App, true, terminal)
+	if in.InTTY && !terminal {
+		streams.Stdin = whileInForeground(streams.Stdin)
+	}
 	result, err := in.api.Exec(ctx, task, req, streams)
 	restore()
 	if isCutOff(err) && ctx.Err() == nil {
@@ -111,11 +133,14 @@ func (in *invocation) runStep(ctx context.Context, job string, spec *client.JobS
 	if err == nil && result.Reason == "lost" {
 		result.Message += ": " + adviceOnLoss
 	}
-	if err == nil {
-		// This ends the task, which may cut off the response. Without it, the job ends a minute later.
-		_, _ = in.api.Exec(ctx, task, client.ExecRequest{Command: finish, Timeout: client.Duration(time.Second)}, nil)
-	}
 	return result, err
+}
+
+// abandon cancels an interactive job. If that fails too, the job ends for lack of its client.
+func (in *invocation) abandon(ctx context.Context, job string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	_, _ = in.api.CancelJob(ctx, job)
 }
 
 // awaitStart returns the job's task once its command runs.

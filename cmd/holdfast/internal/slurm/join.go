@@ -1,0 +1,87 @@
+package slurm
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+
+	"holdfast/sandbox/supervisor"
+)
+
+// SallocOptions are those of salloc. It takes some only to say what to do instead.
+const SallocOptions = honoured + " " + ignored + " " + unsupported + " no-shell immediate|I kill-command|K x11 bell no-bell"
+
+// Caller is a process that starts a step in a job from outside.
+type Caller struct {
+	Options Options
+	Command []string
+	Dir     string
+	Environ []string // NAME=VALUE
+	Umask   int
+	Limits  supervisor.Limits
+}
+
+// Step returns what the job's own srun needs. That one checks the options.
+func (c *Caller) Step() (*supervisor.Payload, error) {
+	var words []string
+	for _, o := range c.Options {
+		if o.Name != "jobid" {
+			words = append(words, Option{Name: o.Name, Value: o.Value}.String())
+		}
+	}
+	// As in Slurm, only the caller's variables give a default, and not those of the job.
+	tasks := cmp.Or(c.Options.Value("ntasks"), c.Options.Value("ntasks-per-node"))
+	switch {
+	case c.Options.Has("pty") && number(tasks) > 1:
+		return nil, errors.New("--pty starts one task: leave out --ntasks, and use srun in that shell")
+	case tasks != "":
+	case c.Options.Has("pty"):
+		words = append(words, "--ntasks=1")
+	default:
+		words = append(words, "--ntasks="+cmp.Or(c.variable("SLURM_NTASKS"), c.variable("SLURM_NPROCS"), c.variable("SLURM_NTASKS_PER_NODE"), "1"))
+	}
+	p := &supervisor.Payload{Arguments: slices.Concat(words, []string{"--"}, c.Command)}
+	p.Umask, p.Limits = c.Umask, c.Limits
+	for _, variable := range c.Environ {
+		name, _, _ := strings.Cut(variable, "=")
+		staysHere := name == "" || strings.HasPrefix(name, "HOLDFAST_") || describesAccount(variable) || slices.Contains(localVariables, name)
+		if !staysHere {
+			p.Environ = append(p.Environ, variable)
+		}
+	}
+	p.Environ = append(p.Environ, "PWD="+c.Dir)
+	return p, nil
+}
+
+func (c *Caller) variable(name string) string {
+	for _, variable := range c.Environ {
+		if value, found := strings.CutPrefix(variable, name+"="); found {
+			return value
+		}
+	}
+	return ""
+}
+
+// AllocationOptions returns the options of salloc's job: those of its SALLOC_ variables, and then the given ones.
+func AllocationOptions(given Options, lookup func(string) (string, bool)) (Options, error) {
+	ofSteps := []string{"output", "error", "input", "open-mode", "export", "requeue"}
+	if o, ok := given.Last(ofSteps...); ok {
+		return nil, o.Errorf("this is not an option of salloc: give it to srun or sbatch")
+	}
+	if o, ok := given.Last("no-shell"); ok {
+		return nil, o.Errorf("the job ends with salloc: use sbatch --wrap 'sleep infinity', and then srun --jobid")
+	}
+	if o, ok := given.Last("immediate", "kill-command", "x11"); ok {
+		return nil, o.Errorf("this option is not supported")
+	}
+	rename := strings.NewReplacer("SBATCH_", "SALLOC_").Replace
+	options := Options{{Name: "job-name", Value: "interactive"}}
+	for _, o := range FromEnvironment(func(name string) (string, bool) { return lookup(rename(name)) }) {
+		if o.Where = rename(o.Where); !slices.Contains(ofSteps, o.Name) && o.Name != "array" {
+			options = append(options, o)
+		}
+	}
+	// Each step brings its caller's variables, so the job stores none.
+	return slices.Concat(options, given, Options{{Name: "export", Value: "NIL"}}), nil
+}

@@ -1,0 +1,107 @@
+package slurmcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/sandbox/supervisor"
+)
+
+// allocationVariable is set in the shell of salloc, to its job's ID and task, as in 12:t40.
+// SLURM_JOB_ID alone joins no job, since it may be left over from another cluster.
+const allocationVariable = "HOLDFAST_ALLOCATION"
+
+// jobToJoin returns "" if srun is to submit a job. task is set if the job must have it.
+func (in *invocation) jobToJoin() (id, task string, err error) {
+	if in.given.Has("jobid") {
+		if id = in.given.Value("jobid"); id == "" {
+			return "", "", errors.New("--jobid is empty")
+		}
+		return id, "", nil
+	}
+	allocation, _ := in.Env(allocationVariable)
+	id, task, _ = strings.Cut(allocation, ":")
+	switch current, _ := in.Env("SLURM_JOB_ID"); {
+	case id == "" || current == "": // unsetting it is how one leaves an allocation
+		return "", "", nil
+	case current != id:
+		return "", "", fmt.Errorf("SLURM_JOB_ID is not that of salloc's job, %s: pass --jobid, or unset it for a new job", id)
+	}
+	return id, task, nil
+}
+
+// join runs a step in a job that is already running.
+func (in *invocation) join(ctx context.Context, id, task string) error {
+	ref, err := slurm.ParseRef(id)
+	if err != nil {
+		return err
+	}
+	caller := &slurm.Caller{Options: in.given, Command: in.words, Environ: os.Environ(), Umask: umask(), Limits: supervisor.InheritedLimits()}
+	if caller.Dir, err = resolveDir("."); err != nil {
+		return err
+	}
+	step, err := caller.Step()
+	if err != nil {
+		return err
+	}
+	var req client.ExecRequest
+	if req.Command, req.Env, err = supervisor.JoinCommand(step); err != nil {
+		return err
+	}
+	if err := in.connect(); err != nil {
+		return err
+	}
+	row, err := in.rowToJoin(ctx, ref)
+	if err != nil {
+		return err
+	}
+	if task != "" && task != row.Task.ID {
+		return fmt.Errorf("job %s is not that of salloc: your connection settings have changed since", id)
+	}
+	result, err := in.execAttached(ctx, row.Task.ID, req)
+	if err != nil {
+		return err
+	}
+	if result.Reason != "exit" || result.ExitCode > cli.ExitSignal {
+		if _, err := in.rowToJoin(ctx, ref); errors.Is(err, errExpired) {
+			result.Message = fmt.Sprintf("job %s has ended during the step", id)
+		}
+	}
+	if result.Message != "" {
+		in.warn("%s", result.Message)
+	}
+	return cli.Silently(result.ExitCode)
+}
+
+const errExpired slurmError = "has expired"
+
+// rowToJoin returns the one running job or element that ref names.
+func (in *invocation) rowToJoin(ctx context.Context, ref slurm.Ref) (*slurm.Row, error) {
+	rows, err := in.rowsOf(ctx, ref)
+	if err != nil {
+		return nil, err
+	}
+	job := rows[0].Job
+	waits := slices.ContainsFunc(rows, func(r slurm.Row) bool { return r.State == slurm.Pending })
+	rows = slices.DeleteFunc(rows, func(r slurm.Row) bool { return r.State != slurm.Running })
+	switch {
+	case !job.Mine:
+		return nil, fmt.Errorf("%s: only its owner can start a step in job %d", "Access/permission denied", ref.Job)
+	case job.Spec.Slurm == nil:
+		return nil, fmt.Errorf("job %d was submitted with holdfast 0.11.0, or below feature level 12: use holdfast exec", ref.Job)
+	case len(rows) == 0 && waits:
+		return nil, fmt.Errorf("job %d is pending execution: try again once it runs", ref.Job)
+	case len(rows) == 0:
+		return nil, fmt.Errorf("job %d %w: it no longer runs", ref.Job, errExpired)
+	case len(rows) > 1:
+		return nil, fmt.Errorf("job %d has %d running elements: name one, as in --jobid %s", ref.Job, len(rows), rows[0].ID())
+	}
+	return &rows[0], nil
+}

@@ -1,0 +1,81 @@
+package supervisor
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// joinJob becomes srun, with the variables of the job and of a caller outside it.
+func joinJob() error {
+	packed, err := base64.StdEncoding.DecodeString(os.Getenv(joinVariable))
+	if err != nil {
+		return err
+	}
+	caller, err := Unpack(bufio.NewReader(bytes.NewReader(packed)))
+	submitters, environErr := os.ReadFile(environFile)
+	record, recordErr := ReadRecord()
+	if err := cmp.Or(err, environErr, recordErr); err != nil {
+		return err
+	}
+	caller.adopt()
+	env := jobEnviron().withSubmitters(append(strings.Split(string(submitters), "\x00"), caller.Environ...))
+	delete(env, joinVariable)
+	env[joinedVariable] = "1"
+	if record.Deadline != 0 {
+		env.set("HOLDFAST_DEADLINE SLURM_JOB_END_TIME", strconv.FormatInt(record.Deadline, 10))
+	}
+	if err := os.Chdir(env["PWD"]); err != nil { // as in Slurm
+		fmt.Fprintf(os.Stderr, "srun: warning: the job cannot enter %s: going to /tmp instead\n", env["PWD"])
+		env["PWD"] = "/tmp"
+		if err := os.Chdir("/tmp"); err != nil {
+			return err
+		}
+	}
+	const srun = Dir + "/bin/srun"
+	return syscall.Exec(srun, append([]string{srun}, caller.Arguments...), env.list())
+}
+
+// hasJoined reports whether this process belongs to a step that was started from outside the job.
+func hasJoined() bool { return os.Getenv(joinedVariable) != "" }
+
+// holdAllocation is AllocationCommand. If it ends without an exit code, the supervisor ends the job.
+func holdAllocation() error {
+	record, err := ReadRecord()
+	if err != nil {
+		return err
+	}
+	if err := tell("hold", os.Getpid()); err != nil {
+		return err
+	}
+	if err := json.NewEncoder(os.Stdout).Encode(jobEnviron().forAllocation(record.Node).list()); err != nil {
+		return err
+	}
+	silence := time.AfterFunc(allocationTimeout, func() { exit("salloc", errors.New("the job has heard nothing from salloc, and ends")) })
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); silence.Reset(allocationTimeout) {
+		if code := lines.Text(); code != "" {
+			return cmp.Or(tell("result", code), tell("finish", ""))
+		}
+	}
+	return exitCode(1)
+}
+
+// forAllocation returns the variables that describe the job to a shell outside it.
+func (e environ) forAllocation(node string) environ {
+	ofTask := strings.Fields("SLURM_NODEID SLURM_PROCID SLURM_LOCALID SLURM_GTIDS SLURM_JOB_GPUS SLURM_JOB_END_TIME")
+	env := maps.Clone(e)
+	maps.DeleteFunc(env, func(name, _ string) bool { return !strings.HasPrefix(name, "SLURM_") || slices.Contains(ofTask, name) })
+	env.set("SLURM_NODELIST SLURM_JOB_NODELIST", node)
+	return env
+}
