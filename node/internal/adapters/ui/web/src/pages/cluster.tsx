@@ -273,7 +273,7 @@ export function Cluster() {
                       <strong title={n.id}>
                         {can("get-node") ? <a href={href(`nodes/${n.id}`)}>{n.name ?? n.id}</a> : (n.name ?? n.id)}
                       </strong>
-                      <small>{n.addr}</small>
+                      <small class="nowrap">{n.addr}</small>
                       <small>{labelList(n.labels)}</small>
                     </>
                   ),
