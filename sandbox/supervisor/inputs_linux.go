@@ -4,7 +4,20 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 )
+
+// maxWarnings bounds what a loop of steps adds to the job's log, and to the supervisor's memory.
+const maxWarnings = 16
+
+// warn puts a step's warning in the job's log, once. The step's own errors may be a program's input.
+func (s *supervisor) warn(text string) {
+	if len(s.warnings) < maxWarnings && !slices.Contains(s.warnings, text) {
+		s.warnings = append(s.warnings, text)
+		fmt.Fprintln(s.log, "srun: warning:", text)
+	}
+}
 
 func (e environ) lookup(name string) (string, bool) {
 	value, isSet := e[name]
@@ -50,4 +63,22 @@ func orInDirectory(name, search string) string {
 		return name
 	}
 	return findProgram(name, ".")
+}
+
+// passesCancelFilters reports whether the SCANCEL_ variables select the running job that has these variables.
+func (e environ) passesCancelFilters(caller environ) bool {
+	for filter, values := range map[string][]string{
+		"ACCOUNT": {e["SLURM_JOB_ACCOUNT"]}, "NAME": {e["SLURM_JOB_NAME"]}, "PARTITION": {e["SLURM_JOB_PARTITION"]}, "WCKEY": {e["SLURM_WCKEY"]},
+		"QOS": {cmp.Or(e["SLURM_JOB_QOS"], "normal")}, "STATE": {"R", "RUNNING"}, "USER": {e["SLURM_JOB_USER"], e["SLURM_JOB_UID"]},
+	} {
+		wanted := caller["SCANCEL_"+filter]
+		if filter == "STATE" {
+			wanted = strings.ToUpper(wanted)
+		}
+		listed := func(value string) bool { return value == wanted || slices.Contains(strings.Split(wanted, ","), value) }
+		if wanted != "" && !slices.ContainsFunc(values, listed) {
+			return false
+		}
+	}
+	return true
 }

@@ -40,7 +40,8 @@ type supervisor struct {
 	warning warning
 
 	stopping, requeued, cancelled bool
-	refused                       string // the first refusal's message
+	refused                       string   // the first refusal's message
+	warnings                      []string // of steps, which the log has
 	code                          int
 	done                          bool
 }
@@ -175,6 +176,8 @@ func (s *supervisor) serve(verb, argument string) {
 		s.addApart(number(srun), number(task))
 	case "relayed":
 		s.dropRelayed(number(argument))
+	case "warning":
+		s.warn(argument)
 	case "refused":
 		s.refused = cmp.Or(s.refused, argument)
 	case "requeue":
