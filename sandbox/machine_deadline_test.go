@@ -110,6 +110,22 @@ func TestFreezeIsNotForADeadlineThatKills(t *testing.T) {
 }
 
 // guards P3
+func TestConfirmDeliversALoweredDeadline(t *testing.T) {
+	r := testRuntime(t, 0)
+	s, _, deadline := startWriterUntil(t, r, false)
+	mustDo(t, deadline.Confirm())
+	// Without keepHold, only Confirm can tell the launcher.
+	r.endHold()
+	r.stopHold = make(chan struct{}) // for Close
+
+	deadline.Set(linux.BootNanos())
+	mustDo(t, deadline.Confirm())
+	if res := s.Wait(); res.Reason != EndLost {
+		t.Errorf("ended with %+v", res)
+	}
+}
+
+// guards P3
 func TestFreezeEndsInDeathWithTheLauncher(t *testing.T) {
 	suite.Mark(t, suite.CgroupV2)
 	needRoot(t)

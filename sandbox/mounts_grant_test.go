@@ -206,6 +206,19 @@ func TestGrantsRefused(t *testing.T) {
 	}
 }
 
+func TestWritableGrantBelongsToNeitherRootNorItsGroup(t *testing.T) {
+	r := testRuntime(t, 0)
+	for _, owner := range []User{{UID: 0, GID: 1234}, {UID: 1234, GID: 0}} {
+		dir := t.TempDir()
+		uid, gid := owner.ids()
+		mustDo(t, os.Chown(dir, uid, gid))
+		_, err := r.Start(t.Context(), withDefaults(withMount(shell("true"), dir, "/x", true)), Streams{})
+		if bad, refused := errors.AsType[*ErrInvalidSpec](err); !refused || !strings.Contains(bad.Reason, "neither user 0 nor group 0") {
+			t.Errorf("a directory of %d:%d: got %v, want a refusal", uid, gid, err)
+		}
+	}
+}
+
 // wayOut listens in a granted folder, and returns the descriptors of the first
 // message that comes there.
 func wayOut(t *testing.T, dir string) <-chan []int {

@@ -48,6 +48,24 @@ func TestGraceOutlastsTheCommand(t *testing.T) {
 	}
 }
 
+// Many programs skip their cleanup at a second SIGTERM.
+func TestStopSignalsTheCommandsGroupOnce(t *testing.T) {
+	inParallel(t)
+	// The command outlives its child's first signal, so that a second cannot merge with it. The child
+	// outlives the signal to another session, which is sent after the command's exit.
+	const script = `await='await() { until [ -e /tmp/$1 ]; do sleep 0.01; done; }'
+		eval "$await"
+		trap 'await first; exit' TERM
+		sh -c "$await"'; trap "echo TERM; : >/tmp/first" TERM; await session; echo ready; await last' &
+		setsid sh -c "$await"'; trap ": >/tmp/last" TERM; : >/tmp/session; await last' &
+		wait`
+	s, rest := startUntilReady(t, testRuntime(t, 0), script)
+	s.Stop(EndTimeout, time.Minute)
+	if got := rest(); got != "TERM\n" {
+		t.Errorf("the child got %q, want one TERM", got)
+	}
+}
+
 func TestGraceEnds(t *testing.T) {
 	inParallel(t)
 	r := testRuntime(t, 0)

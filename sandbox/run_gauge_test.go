@@ -33,15 +33,22 @@ func TestPeakLeavesOutTheCache(t *testing.T) {
 
 func TestThrashingNamesTheMemoryLimit(t *testing.T) {
 	r := testRuntime(t, 0)
-	for script, thrashes := range map[string]bool{
-		"head -c 30M /dev/zero >/tmp/a; head -c 24M /dev/zero >/dev/shm/b; for i in $(seq 12); do head -c 16M /tmp/big; done": true,
-		"cat /tmp/big": false,
+	const thrash = "head -c 30M /dev/zero >/tmp/a; head -c 24M /dev/zero >/dev/shm/b; for i in $(seq 12); do head -c 16M /tmp/big; done"
+	for _, c := range []struct {
+		script string
+		reason EndReason
+		named  bool
+	}{
+		{thrash, EndTimeout, true},
+		{thrash, EndCancelled, true},
+		{thrash, EndCPUTime, true},
+		{"cat /tmp/big", EndTimeout, false},
 	} {
-		s, _, _ := start(t, r, withUncachedFile(t, shell("("+script+") >/dev/null; : >/tmp/done; sleep 60"), 128))
+		s, _, _ := start(t, r, withUncachedFile(t, shell("("+c.script+") >/dev/null; : >/tmp/done; sleep 60"), 128))
 		eventually(t, "it has read the file", func() bool { _, err := s.ReadFile(t.Context(), "/tmp/done", 1); return err == nil })
-		s.Kill(EndTimeout)
-		if res := s.Wait(); res.Reason != EndTimeout || res.MemoryReached != thrashes || strings.Contains(res.Message, "memory limit") != thrashes {
-			t.Errorf("%s: %+v", script, res)
+		s.Kill(c.reason)
+		if res := s.Wait(); res.Reason != c.reason || res.MemoryReached != c.named || strings.Contains(res.Message, "memory limit") != c.named {
+			t.Errorf("%s: %+v", c.script, res)
 		}
 	}
 }

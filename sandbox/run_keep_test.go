@@ -114,6 +114,16 @@ func testKeptFolder(t *testing.T, r *Runtime) {
 	}
 }
 
+// Each of these sparse files would fit into the folder's 1 MiB by itself.
+func TestKeptFilesShareTheFoldersSize(t *testing.T) {
+	a := &archive{}
+	wantExit(t, keepFolder(t, testRuntime(t, 0), "truncate -s 400K a b c d e", a), 0)
+	leftOut := strings.Count(a.String(), "would exceed the scratch directory's size limit")
+	if leftOut != 3 || a.Len() > 1<<20 {
+		t.Errorf("%d of 5 files are left out of an archive of %d bytes, want 3", leftOut, a.Len())
+	}
+}
+
 // What cannot be kept changes nothing of the task's end, and is said.
 func TestFolderThatFindsNoRoom(t *testing.T) {
 	r := testRuntime(t, 0)
