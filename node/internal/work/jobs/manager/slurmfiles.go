@@ -44,6 +44,9 @@ func slurmFiles(job fsm.JobID, plan *fsm.StepPlan, position int, task fsm.TaskID
 	if len(plan.Array) > 0 {
 		id, index = fmt.Sprint(supervisor.ElementBase+uint64(task)), fmt.Sprint(plan.Index(position))
 	}
+	if !spec.StrictSlurm {
+		node = "sandbox" // the host name of every other task
+	}
 	values := map[byte]string{
 		'A': array, 'a': index, 'j': id, 'J': id, 's': "batch", 'n': "0", 't': "0", 'N': cmp.Or(node, "%N"),
 		'u': env["SLURM_JOB_USER"], 'x': env["SLURM_JOB_NAME"],
