@@ -413,7 +413,7 @@ func (r *Runtime) identityOf(slot int, spec Spec) (identity, error) {
 
 // openAccount completes a request for a sandbox with an account, and returns its user namespace.
 func (c *initProcess) openAccount(req *protocol.SandboxRequest, spec Spec) (*os.File, error) {
-	req.Account = &protocol.AccountSetup{}
+	req.Account = &protocol.AccountSetup{Hostname: layout.Hostname(spec.Hostname)}
 	inside := *cmp.Or(spec.User, &User{layout.TaskID, layout.TaskID})
 	if spec.RootFS == "" && spec.User == nil { // an image has its own accounts
 		inside = c.who.host

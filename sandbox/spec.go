@@ -88,6 +88,9 @@ type Spec struct {
 
 	// Program, if set, is a path at which the sandbox has this program, read-only. It needs an Account.
 	Program string
+	// Hostname, if set, replaces the sandbox's own, and resolves to its loopback address. It needs an Account.
+	// Characters that a host name cannot have become hyphens, and it is cut to 64 bytes.
+	Hostname string
 
 	Devices *Devices `json:"-"` // nil is none; not on gVisor
 

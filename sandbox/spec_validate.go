@@ -238,6 +238,8 @@ func cleanAbsolute(field, p string) error {
 
 func (s Spec) validProgram() error {
 	switch {
+	case s.Hostname != "" && s.Account == nil:
+		return invalid("Hostname", "needs an Account")
 	case s.Program == "":
 		return nil
 	case s.Account == nil:

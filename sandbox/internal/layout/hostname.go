@@ -19,10 +19,11 @@ func Hostname(name string) string {
 }
 
 // HostsWith returns an /etc/hosts in which a host name, and its first label, are also the loopback address.
+// It comes first, so that a reverse lookup finds it too.
 func HostsWith(hostname string) string {
 	names := hostname
 	if short, _, qualified := strings.Cut(hostname, "."); qualified {
 		names += " " + short
 	}
-	return EtcFiles["hosts"] + "127.0.0.1 " + names + "\n"
+	return "127.0.0.1 " + names + "\n" + EtcFiles["hosts"]
 }

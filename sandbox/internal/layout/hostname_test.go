@@ -16,7 +16,7 @@ func TestAnyNodeNameGivesAHostname(t *testing.T) {
 }
 
 func TestBothFormsOfAHostnameResolve(t *testing.T) {
-	if got := HostsWith("gpu-01.lab"); got != EtcFiles["hosts"]+"127.0.0.1 gpu-01.lab gpu-01\n" {
+	if got := HostsWith("gpu-01.lab"); got != "127.0.0.1 gpu-01.lab gpu-01\n"+EtcFiles["hosts"] {
 		t.Errorf("got %q", got)
 	}
 }

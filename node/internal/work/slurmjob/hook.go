@@ -90,6 +90,9 @@ var Hook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) error {
 	limits.TmpBytes = cmp.Or(limits.TmpBytes, limits.MemoryBytes/2)
 	limits.MemoryBytes += supervisorBytes + srunBytes*int64(limits.CPUMillis/1000)
 	a.Sandbox.Program, a.Sandbox.Command = supervisor.Program, supervisor.Command
+	if a.Spec.StrictSlurm {
+		a.Sandbox.Hostname = job.Node
+	}
 	return connect(a, job.Payload, fixedRecord(a, &job))
 }
 
