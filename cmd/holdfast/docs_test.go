@@ -159,7 +159,7 @@ func known(words []string) error {
 
 // slurmOptions returns the long and short names of the options that a command reads itself.
 func slurmOptions(cmd *cobra.Command) []string {
-	return strings.Fields(strings.NewReplacer("|", " ", "=", " ").Replace(cmd.Annotations[slurmcmd.OptionsKey]))
+	return strings.Fields(strings.NewReplacer("|", " ", "=", " ", "!", " ").Replace(cmd.Annotations[slurmcmd.OptionsKey]))
 }
 
 // flagsOf checks names alone: values may be the shell's to make.
