@@ -23,6 +23,9 @@ import (
 	"holdfast/sandbox/supervisor"
 )
 
+// verdictTimeout bounds how long salloc waits to learn why its job has ended.
+const verdictTimeout = 2 * time.Second
+
 func salloc() command {
 	return command{
 		use: "salloc [OPTION...] [COMMAND [ARGUMENT...]]", short: "Reserve resources, and start a shell whose srun uses them",
@@ -137,7 +140,10 @@ type allocation struct {
 	environ []string
 	input   *io.PipeWriter // of that command
 	ended   chan struct{}  // closed once it has ended
-	why     string         // set before that, if the connection was lost or the command has complained
+
+	// These are set before that.
+	why    string // may be empty
+	cutOff bool   // its connection has broken
 }
 
 // holdJob waits for a job to start. ctx bounds only that wait.
@@ -157,10 +163,10 @@ func (in *invocation) holdJob(ctx context.Context, job string) (*allocation, err
 		streams := &client.ExecStreams{Stdin: input, Stdout: output, Stderr: &complaint}
 		result, err := in.api.Exec(context.WithoutCancel(ctx), task, client.ExecRequest{Command: supervisor.AllocationCommand}, streams)
 		if err != nil {
-			held.why = err.Error()
-		} else {
-			held.why = cmp.Or(strings.TrimSpace(complaint.String()), result.Message)
+			held.why, held.cutOff = err.Error(), true
+			return
 		}
+		held.why, held.cutOff = cmp.Or(strings.TrimSpace(complaint.String()), result.Message), result.Reason == "lost"
 	}()
 	defer context.AfterFunc(ctx, func() { variables.Close() })()
 	err = json.NewDecoder(variables).Decode(&held.environ)
@@ -242,13 +248,16 @@ func (in *invocation) release(ctx context.Context, held *allocation, code int) {
 
 // reportRevoked follows the end of a job whose shell still runs.
 func (in *invocation) reportRevoked(ctx context.Context, held *allocation) {
-	waiting, cancel := context.WithTimeout(ctx, cleanupTimeout)
-	defer cancel()
-	why := held.why
-	if _, err := in.api.WaitJob(waiting, held.job, nil); err != nil {
-		in.abandon(ctx, held.job)
-	} else if rows, err := in.rowsOf(waiting, slurm.Ref{Job: slurm.Number(held.job)}); err == nil && rows[0].State != slurm.Failed {
-		why = "It has ended as " + rows[0].State
+	id, why := slurm.Number(held.job), held.why
+	if held.cutOff {
+		why = fmt.Sprintf("Its connection was lost (%s): use sbatch for work that must outlast a server's restart", why)
 	}
-	fmt.Fprintln(in.Err, strings.TrimSpace(fmt.Sprintf("salloc: Job allocation %d has been revoked. %s", slurm.Number(held.job), cli.Clean(why))))
+	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
+	defer cancel()
+	if _, err := in.api.WaitJob(ctx, held.job, nil); err == nil {
+		if rows, err := in.rowsOf(ctx, slurm.Ref{Job: id}); err == nil && rows[0].State != slurm.Failed {
+			why = "It has ended as " + rows[0].State
+		}
+	}
+	fmt.Fprintln(in.Err, strings.TrimSpace(fmt.Sprintf("salloc: Job allocation %d has been revoked. %s", id, cli.Clean(why))))
 }
