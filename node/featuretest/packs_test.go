@@ -81,6 +81,33 @@ func storedPack(t *testing.T, n *nodetest.Node) storedThing {
 	return storedThing{check: check, delete: func(c *client.Client) error { return c.DeleteJob(ctx, job) }}
 }
 
+func TestShortTasksOfAnArrayShareAPack(t *testing.T) {
+	suite.Mark(t, suite.Cluster)
+	t.Parallel()
+	n := secretCluster(t, 1)[0]
+	step := packedStep("out", `echo "<$HOLDFAST_TASK_ID>" >out`)
+	step.Batch, step.MaxParallel, step.Constraints, step.Resources.CPUMillis = 0, 0, nil, 100
+	nodetest.Eventually(t, func() error { // on a busy machine, tasks can end too far apart
+		packed, listed := 0, 0
+		for task, err := range n.Admin.JobOutputs(t.Context(), resultsJob(t, n.Admin, step, "succeeded").ID, "out") {
+			secretOK(t, err)
+			archive, err := blobRead(n.Admin.OpenBlob(t.Context(), *task.Outputs))
+			secretOK(t, storedMismatch(archive, "<"+task.ID+">", err))
+			listed++
+			if b, _ := fsm.Blobs.Get(secretHost(n).State, "default/"+task.Outputs.Digest); b.Pack != "" {
+				packed++
+			}
+		}
+		if listed != packedItems {
+			t.Fatalf("%d tasks have outputs", listed)
+		}
+		if packed == 0 {
+			return errors.New("nothing was packed")
+		}
+		return nil
+	})
+}
+
 func TestPackedOutputsAreOrdinaryBlobs(t *testing.T) {
 	suite.Mark(t, suite.Cluster)
 	t.Parallel()

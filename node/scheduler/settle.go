@@ -139,8 +139,7 @@ func tooFewReports(reports []*ends, view fsm.PlanView, since time.Duration) bool
 		busy += min(1, view.Workers[i].Running)
 	}
 	// A worker sends no report until its last is answered, so nothing more can come.
-	// A lone one still waits, which makes its next report longer.
-	if busy > 1 && len(reports) >= busy {
+	if len(reports) >= busy {
 		return false
 	}
 	if len(view.Claims) > 0 { // the report may be that of a victim

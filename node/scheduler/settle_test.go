@@ -86,31 +86,44 @@ func TestReportsShareARoundWithAssignments(t *testing.T) {
 	})
 }
 
-// Where tasks wait, the ends of few attempts wait for those of others, a little.
+// Where tasks wait, the ends of few attempts wait for those of other workers, a little.
 func TestReportsWaitForOthers(t *testing.T) {
+	for workers, waits := range map[int]bool{1: false, 2: true} { // nothing more can come from a lone worker
+		bubble(t, func(t *testing.T) {
+			c := newCluster(t, workers, 6000)
+			first := c.submit(6*workers, fsm.Shape{CPUMillis: 1000})
+			took := func(id fsm.TaskID) time.Duration {
+				begun := time.Now()
+				c.settle(c.report(id, 0))
+				return time.Since(begun)
+			}
+			c.lead(func() {
+				advance(time.Second)
+				took(first)
+				if d := took(first + 1); d > 2*time.Millisecond {
+					t.Errorf("with no task in the queue a report took %v", d)
+				}
+				c.submit(10, fsm.Shape{CPUMillis: 1000})
+				advance(2 * time.Millisecond)
+				if d := took(first + 2); (d >= gatherFor/2) != waits || d > 2*gatherFor {
+					t.Errorf("with %d workers, a report right after a round took %v", workers, d)
+				}
+			})
+		})
+	}
+}
+
+func TestEnoughReportsDoNotWait(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c := newCluster(t, 1, 6000)
-		first := c.submit(6, fsm.Shape{CPUMillis: 1000})
-		took := func(id fsm.TaskID) time.Duration {
-			begun := time.Now()
-			c.settle(c.report(id, 0))
-			return time.Since(begun)
-		}
+		c := newCluster(t, 3, 2000)
+		first := c.submit(20, fsm.Shape{CPUMillis: 1000})
 		c.lead(func() {
-			advance(time.Second)
-			took(first)
-			if d := took(first + 1); d > 2*time.Millisecond {
-				t.Errorf("with no task in the queue a report took %v", d)
-			}
-			c.submit(10, fsm.Shape{CPUMillis: 1000})
 			advance(2 * time.Millisecond)
-			if d := took(first + 2); d < gatherFor/2 || d > 2*gatherFor {
-				t.Errorf("a report right after a round took %v", d)
-			}
-			go took(first + 3)
+			go c.settle(c.report(first, 0))
 			synctest.Wait()
-			before := c.proposals()
-			if d := took(first + 4); d > 2*time.Millisecond || c.proposals() != before+1 {
+			begun, before := time.Now(), c.proposals()
+			c.settle(c.report(first+1, 0))
+			if d := time.Since(begun); d > 2*time.Millisecond || c.proposals() != before+1 {
 				t.Errorf("two of six took %v and %d rounds", d, c.proposals()-before)
 			}
 		})

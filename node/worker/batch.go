@@ -90,5 +90,5 @@ func (w *Worker) deferReport(a *attempt) {
 
 // reportDue reports whether some end must not wait. The caller holds mu.
 func (w *Worker) reportDue() bool {
-	return slices.ContainsFunc(w.unreported, func(a *attempt) bool { return !a.deferred })
+	return slices.ContainsFunc(w.unreported, func(a *attempt) bool { return !a.deferred }) && !w.holdsReport()
 }

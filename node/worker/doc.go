@@ -40,6 +40,9 @@
 // until no other attempt of the same task lives. In a batch, an attempt that has
 // only its result left to store hands its capacity to the next: see Delivery.
 //
+// Short attempts of one step wait a few milliseconds for each other, to share a stored file and
+// a commit: see siblings.go.
+//
 // # Recalls
 //
 // The leader asks for work that it wants back (fsm.Recall). An attempt that still waits here is

@@ -95,6 +95,7 @@ func (w *Worker) handOver(a *attempt) {
 // vacate frees what an attempt still has at its end, and returns when its turn ended. The caller holds mu.
 func (w *Worker) vacate(a *attempt) time.Time {
 	if a.handedOverAt.IsZero() {
+		w.hurrySiblings(a)
 		w.freeCapacity(a)
 		return w.cfg.Now()
 	}

@@ -46,6 +46,7 @@ type Worker struct {
 	queue       []*attempt              // waiting, in order of arrival
 	unreported  []*attempt              // ended, in order of their ends
 	reportTimer *time.Timer             // see deferReport
+	heldUntil   time.Time               // see holdsReport; by time.Now
 	started     history
 	idle        chan struct{} // closed and replaced whenever an attempt ends or is forgotten, or a lease begins
 }

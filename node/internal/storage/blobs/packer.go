@@ -13,6 +13,7 @@ import (
 )
 
 // packDelay is how long outputs wait for others. Their batch goes on, so only their readers wait.
+// Outside a batch, the caller ends the wait much sooner.
 const packDelay = 250 * time.Millisecond
 
 // SaveInPack stores the archive of an attempt's outputs together with others of its step on this

@@ -120,13 +120,15 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, dir *os.Root, maxByte
 		archive = blob.Bytes(make([]byte, 1024)) // an empty tar, for the tasks that depend on this one
 	}
 	var small []byte
+	var packed bool
 	if succeeded && exit.Code == 0 {
 		small = copyIfSmall(a, archive)
+		packed = saveWithSiblings(ctx, a, archive)
 	}
 	var err error
 	if small != nil && lost.Count == 0 {
 		exit.Deliver = deliverSmall(a, small)
-	} else {
+	} else if !packed {
 		err = storeOrKeep(ctx, a, archive)
 	}
 	switch {

@@ -36,6 +36,25 @@ func copyIfSmall(a *attempt.Attempt, archive blob.Source) []byte {
 	if a.Batch == nil || writesVolume {
 		return nil
 	}
+	return readIfSmall(archive)
+}
+
+// saveWithSiblings reports whether it has stored the outputs of a short task in one pack with others of its array.
+func saveWithSiblings(ctx context.Context, a *attempt.Attempt, archive blob.Source) (packed bool) {
+	if !a.HasShortSiblings() {
+		return false
+	}
+	small := readIfSmall(archive)
+	if small == nil {
+		return false
+	}
+	awaited, done := a.AwaitSiblings()
+	defer done()
+	return blobs.SaveInPack(ctx, a, small, awaited)
+}
+
+// readIfSmall returns nil unless an archive fits into a pack.
+func readIfSmall(archive blob.Source) []byte {
 	var small smallArchive
 	if archive(&small) != nil {
 		return nil // the ordinary save reports any fault of the files
