@@ -92,7 +92,13 @@ func (vs *sysViews) create(v *sysView) error {
 }
 
 func (vs *sysViews) newBootID(v *sysView) error {
-	return vs.root.WriteFile(path.Join(v.dir, layout.BootIDFile), []byte(randomUUID()+"\n"), 0o444)
+	// Every ID has the same length, and truncating would free the file's page for each task.
+	file, err := vs.root.OpenFile(path.Join(v.dir, layout.BootIDFile), os.O_WRONLY|os.O_CREATE, 0o444)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString(randomUUID() + "\n")
+	return cmp.Or(err, file.Close())
 }
 
 func randomUUID() string {

@@ -165,6 +165,9 @@ func mounts(info []byte) (v1, v2 []mount) {
 
 // Unescape undoes the octal escapes of mountinfo.
 func Unescape(s string) string {
+	if !strings.Contains(s, `\`) {
+		return s
+	}
 	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
 }
 

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -154,21 +155,41 @@ var errHoldOver = errors.New("the node did not renew its sandboxes' deadline: ki
 // which a socket's timeout does not count. The kernel also rounds long timeouts up.
 const maxDeadlineWait = 200 * time.Millisecond
 
-// armDeadline enforces the deadlines, and bounds the launcher's next wait for a request by the next one.
-func (l *launcher) armDeadline() error {
+// busyWait is how long the launcher waits for a further request without telling Go's scheduler. That
+// would hand the thread's work to another and back, and keep its monitor awake, for each request.
+const busyWait = 5 * time.Millisecond
+
+// awaitRequest enforces the deadlines, and waits for a request until the next one at most.
+func (l *launcher) awaitRequest() (arrived bool, err error) {
 	next, err := l.enforceFences()
 	if err != nil {
-		return err
+		return false, err
 	}
 	if l.until != 0 {
 		if l.until <= linux.BootNanos() {
-			return errHoldOver
+			return false, errHoldOver
 		}
 		next = min(cmp.Or(next, l.until), l.until)
 	}
-	var timeout unix.Timeval // zero means for ever
-	if next != 0 {
-		timeout = unix.NsecToTimeval(min(max(next-linux.BootNanos(), int64(time.Microsecond)), int64(maxDeadlineWait)))
+	wait := time.Hour
+	if l.busy {
+		wait = busyWait
 	}
-	return unix.SetsockoptTimeval(protocol.LauncherSock, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout)
+	if next != 0 {
+		wait = min(wait, maxDeadlineWait, time.Duration(max(next-linux.BootNanos(), 0)))
+	}
+	socket := unix.PollFd{Fd: protocol.LauncherSock, Events: unix.POLLIN}
+	timeout := unix.NsecToTimespec(int64(wait))
+	var ready uintptr
+	var errno unix.Errno
+	if l.busy {
+		ready, _, errno = unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&socket)), 1, uintptr(unsafe.Pointer(&timeout)), 0, 0, 0)
+	} else {
+		ready, _, errno = unix.Syscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&socket)), 1, uintptr(unsafe.Pointer(&timeout)), 0, 0, 0)
+	}
+	if errno != 0 && errno != unix.EINTR {
+		return false, fmt.Errorf("wait for a request: %w", errno)
+	}
+	l.busy = errno == 0 && ready > 0
+	return l.busy, nil
 }

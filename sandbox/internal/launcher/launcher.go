@@ -49,6 +49,7 @@ type launcher struct {
 	root     int   // and of the mount namespace that is the template of roots
 	below    int   // its root folder, where a test has the host's tree left on top
 	until    int64 // the sandboxes' deadline, ns of CLOCK_BOOTTIME; 0 = none
+	busy     bool  // its last wait has ended with a request
 	buf, oob []byte
 
 	fences map[uint64]*heldFence
@@ -120,11 +121,11 @@ func (l *launcher) prepare() error {
 
 // serve answers one request.
 func (l *launcher) serve() error {
-	if err := l.armDeadline(); err != nil {
+	if arrived, err := l.awaitRequest(); !arrived {
 		return err
 	}
-	n, oobn, flags, _, err := unix.Recvmsg(protocol.LauncherSock, l.buf, l.oob, unix.MSG_CMSG_CLOEXEC)
-	if errors.Is(err, unix.EINTR) || errors.Is(err, unix.EAGAIN) { // a signal, or the deadline
+	n, oobn, flags, _, err := unix.Recvmsg(protocol.LauncherSock, l.buf, l.oob, unix.MSG_CMSG_CLOEXEC|unix.MSG_DONTWAIT)
+	if errors.Is(err, unix.EINTR) || errors.Is(err, unix.EAGAIN) {
 		return nil
 	}
 	if err != nil || n == 0 {
