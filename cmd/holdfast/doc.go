@@ -2,7 +2,8 @@
 // line of its users and operators.
 //
 // With the build tag clientonly it is holdfast-client, which has the commands of the macOS and
-// Windows builds. A file that imports node, sandbox or chaos needs "linux && !clientonly".
+// Windows builds, except for backup and image builds.
+// A file that imports node, sandbox or chaos needs "linux && !clientonly".
 //
 // main.go lists the commands. Each group of them is a package in internal whose name
 // ends in "cmd", and internal/cli has what they all need. What a library could hold is

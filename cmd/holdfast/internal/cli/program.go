@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/spf13/cobra"
 )
@@ -21,18 +22,26 @@ func Program(name string) (string, error) {
 		return self, err
 	}
 	other := filepath.Join(filepath.Dir(self), name)
-	if _, err := os.Stat(other); err != nil {
+	found, err := os.Stat(other)
+	if err != nil {
 		return "", fmt.Errorf("%s is not installed beside this program: %w", name, err)
+	}
+	if own, err := os.Stat(self); err == nil && os.SameFile(found, own) { // it has been renamed
+		return "", fmt.Errorf("%s is not installed beside this program, which only has its name", name)
 	}
 	return other, nil
 }
 
-// wholeProgramOnly stands in for a command that holdfast-client lacks.
+// wholeProgramOnly stands in for a command that holdfast-client lacks, and hands it to the holdfast beside it.
 func wholeProgramOnly(name string) *cobra.Command {
 	return &cobra.Command{
-		Use: name, Short: "(not in " + ClientProgram + ")", DisableFlagParsing: true,
+		Use: name, Short: "(run by the " + WholeProgram + " beside this program)", DisableFlagParsing: true,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return Usagef("%s has only the client commands: run '%s' with the whole program, %s", ClientProgram, c.CommandPath(), WholeProgram)
+			whole, err := Program(WholeProgram)
+			if err != nil {
+				return Usagef("'%s' is not in %s, and %w", c.CommandPath(), ClientProgram, err)
+			}
+			return fmt.Errorf("run %s: %w", whole, syscall.Exec(whole, append([]string{whole}, os.Args[1:]...), os.Environ()))
 		},
 	}
 }
