@@ -83,12 +83,20 @@ type payloadHeader struct {
 	Arguments int `json:"arguments,omitempty"`
 }
 
+// smallPayloadBytes are not searched for repetitions: that would save a few hundred bytes, and its tables would cost sbatch half a millisecond.
+const smallPayloadBytes = 4 << 10
+
 // Pack returns the form in which jobs store a payload: gzip of a header in JSON and the texts, separated by NUL.
 func (p *Payload) Pack() []byte {
 	header, _ := json.Marshal(payloadHeader{p.Settings, len(p.Arguments)}) // it has only plain values
+	text := strings.Join(slices.Concat([]string{string(header), p.Script}, p.Arguments, p.Environ), "\x00")
+	level := gzip.DefaultCompression
+	if len(text) <= smallPayloadBytes {
+		level = gzip.HuffmanOnly
+	}
 	var out bytes.Buffer
-	w := gzip.NewWriter(&out) // writing to memory cannot fail
-	_, _ = io.WriteString(w, strings.Join(slices.Concat([]string{string(header), p.Script}, p.Arguments, p.Environ), "\x00"))
+	w, _ := gzip.NewWriterLevel(&out, level) // both levels are valid, and writing to memory cannot fail
+	_, _ = io.WriteString(w, text)
 	_ = w.Close()
 	return out.Bytes()
 }

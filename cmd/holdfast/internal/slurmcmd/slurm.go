@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -133,6 +134,9 @@ func (in *invocation) start(cmd *cobra.Command, args []string) (err error) {
 	}
 	if in.self == nil { // a job may have little memory
 		debug.SetGCPercent(gcPercent)
+	}
+	if copiesStreams := in.name() == "srun" || in.name() == "salloc"; !copiesStreams {
+		runtime.GOMAXPROCS(1) // a request's goroutines take turns, so further threads would only spin
 	}
 	options := in.options + " " + connectionOptions
 	if !strings.Contains(options, "profile=") {
