@@ -212,7 +212,7 @@ func (s *Routes) waitJob(ctx context.Context, c *core.Call, in *waitJobInput) (*
 	}
 	waiting, stop := context.WithTimeout(ctx, time.Duration(timeout))
 	defer stop()
-	pause := backoff.Backoff{Min: time.Millisecond, Max: maxJobPoll}
+	pause := backoff.Backoff{Min: time.Millisecond, Max: maxJobPoll, Factor: 1.2}
 	for kept := true; kept && !j.State.Terminal() && waiting.Err() == nil; {
 		select {
 		case <-time.After(pause.Duration()):
