@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/joho/godotenv"
@@ -17,11 +16,11 @@ var (
 	// value at a time: it reports no lines and accepts text that assigns nothing.
 	envLine = lazyregexp.New(`^[ \t]*(?:#.*|(?:export[ \t]+)?([\pL\pN_.]+)[ \t]*[=:]` +
 		`(?:[ \t]*('(?:\\'|[^'])*'|"(?:\\(?s:.)|[^"\\])*")[ \t]*(?:#.*)?|(.*?)(?:[ \t]#.*)?))?(?:\n|$)`)
-	envEscape = regexp.MustCompile(`(?s)\\.`)
+	envEscape = lazyregexp.New(`(?s)\\.`)
 	// A NUL after $ hides a reference from godotenv, which would expand an
 	// unknown one to nothing.
 	hideReferences  = strings.NewReplacer(`\$`, `\$`, `$`, "$\x00")
-	hiddenReference = regexp.MustCompile(`\$\x00(\{[^}]*\}?|[A-Z0-9_]\w*)`)
+	hiddenReference = lazyregexp.New(`\$\x00(\{[^}]*\}?|[A-Z0-9_]\w*)`)
 )
 
 // ParseEnv returns the variables of a .env file whose names start with prefix.
@@ -74,7 +73,7 @@ func (e *envFile) value(quoted, bare string) (string, error) {
 	case strings.HasPrefix(quoted, "'"):
 		return quoted[1 : len(quoted)-1], nil
 	case quoted != "":
-		for _, escape := range envEscape.FindAllString(quoted, -1) {
+		for _, escape := range envEscape().FindAllString(quoted, -1) {
 			if !strings.Contains(`nr"'\$`, escape[1:]) {
 				return "", errors.New("unknown escape after a backslash: put the value in single quotes to keep it as written")
 			}
@@ -87,7 +86,7 @@ func (e *envFile) value(quoted, bare string) (string, error) {
 	if err != nil {
 		return "", errQuotes
 	}
-	value := hiddenReference.ReplaceAllStringFunc(parsed["V"], func(ref string) string {
+	value := hiddenReference().ReplaceAllStringFunc(parsed["V"], func(ref string) string {
 		name := ref[2:]
 		if strings.HasSuffix(name, "}") {
 			name = name[1 : len(name)-1]

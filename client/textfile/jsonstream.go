@@ -5,10 +5,10 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"regexp"
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"holdfast/client/lazyregexp"
 	"holdfast/client/strictjson"
 )
 
@@ -99,7 +99,7 @@ func (s *jsonStream) endArray() error {
 	return errorAt(s.line+countLines(s.text[:s.valueStart()]), "", "something follows the array")
 }
 
-var trailingComma = regexp.MustCompile(`^.?,\s*[]}]`)
+var trailingComma = lazyregexp.New(`^.?,\s*[]}]`)
 
 // fail locates a syntax error and, in NDJSON, moves on to the next line.
 func (s *jsonStream) fail(err error) error {
@@ -117,7 +117,7 @@ func (s *jsonStream) fail(err error) error {
 	}
 	if bytes.HasPrefix(s.text[at:], []byte("/")) {
 		e.Err = errors.New("invalid JSON: comments are not allowed")
-	} else if trailingComma.Match(s.text[max(len(bytes.TrimRight(s.text[:at], " \t\n"))-1, 0):]) {
+	} else if trailingComma().Match(s.text[max(len(bytes.TrimRight(s.text[:at], " \t\n"))-1, 0):]) {
 		e.Err = errors.New("invalid JSON: remove the comma before the closing bracket")
 	}
 	s.consume(s.valueStart())

@@ -4,12 +4,13 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
 
 	"go.yaml.in/yaml/v3"
+
+	"holdfast/client/lazyregexp"
 )
 
 // MaxSize is the limit in bytes on a file that is read whole, and on one value
@@ -150,13 +151,13 @@ func walk(n *yaml.Node, visit func(*yaml.Node)) {
 }
 
 var (
-	yamlMessage = regexp.MustCompile(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)`)
+	yamlMessage = lazyregexp.New(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)`)
 	// These errors count lines from 0, the others from 1.
-	parserMessage = regexp.MustCompile(`^did not find expected (<|node|key|'-'|',')|^found undefined tag`)
+	parserMessage = lazyregexp.New(`^did not find expected (<|node|key|'-'|',')|^found undefined tag`)
 )
 
 func syntaxError(err error, text []byte, firstLine int) error {
-	m := yamlMessage.FindStringSubmatch(err.Error())
+	m := yamlMessage().FindStringSubmatch(err.Error())
 	line, _ := strconv.Atoi(m[1]) // absent for the first line
 	cause := m[2]
 	if rest, ok := strings.CutPrefix(cause, "unknown anchor '"); ok {

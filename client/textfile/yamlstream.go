@@ -4,10 +4,11 @@ import (
 	"bufio"
 	"bytes"
 	"io"
-	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"holdfast/client/lazyregexp"
 )
 
 const (
@@ -109,7 +110,7 @@ func (s *yamlStream) startsValue(line string) bool {
 	return false
 }
 
-var aliasName = regexp.MustCompile(`\*[\w-]+`)
+var aliasName = lazyregexp.New(`\*[\w-]+`)
 
 func (s *yamlStream) parseChunk() error {
 	chunk, err := s.readChunk()
@@ -123,7 +124,7 @@ func (s *yamlStream) parseChunk() error {
 	// placeholders, and fill these in after parsing.
 	var placeholders []string
 	declared := map[string]bool{}
-	for _, alias := range aliasName.FindAll(chunk, -1) {
+	for _, alias := range aliasName().FindAll(chunk, -1) {
 		if name := string(alias[1:]); s.anchors[name].node != nil && !declared[name] {
 			placeholders, declared[name] = append(placeholders, "&"+name+" x"), true
 		}

@@ -3,19 +3,20 @@ package units
 import (
 	"fmt"
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"holdfast/client/lazyregexp"
 )
 
-var sizeSuffix = regexp.MustCompile(`(?:([kmgtp])(i?b?)|b)?$`)
+var sizeSuffix = lazyregexp.New(`(?:([kmgtp])(i?b?)|b)?$`)
 
 // ParseSize parses a number of bytes with an optional unit, in either case.
 // K, Ki and KiB are 1024 and kB is 1000; likewise M, G, T and P.
 func ParseSize(s string) (int64, error) {
 	text := strings.ToLower(strings.TrimSpace(s))
-	suffix := sizeSuffix.FindStringSubmatch(text)
+	suffix := sizeSuffix().FindStringSubmatch(text)
 	unit := 1.0
 	if suffix[1] != "" {
 		base := 1024.0
@@ -33,13 +34,13 @@ func ParseSize(s string) (int64, error) {
 	return int64(size), nil
 }
 
-var dayCount = regexp.MustCompile(`[0-9.]+d`)
+var dayCount = lazyregexp.New(`[0-9.]+d`)
 
 // ParseDuration is [time.ParseDuration] with one more unit: d, for 24 hours.
 func ParseDuration(s string) (time.Duration, error) {
 	text := s
 	if strings.Contains(s, "d") {
-		text = dayCount.ReplaceAllStringFunc(s, func(days string) string {
+		text = dayCount().ReplaceAllStringFunc(s, func(days string) string {
 			d, err := time.ParseDuration(strings.TrimSuffix(days, "d") + "h")
 			if err != nil || d > math.MaxInt64/24 {
 				return days // rejected below

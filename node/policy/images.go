@@ -2,12 +2,12 @@ package policy
 
 import (
 	"cmp"
-	"regexp"
 	"strings"
 
 	"github.com/cedar-policy/cedar-go"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 )
 
@@ -16,7 +16,7 @@ const typeRegistry cedar.EntityType = "Registry" // HOST[:PORT], or "imported"
 // actionLogin on a registry lets a task's image be pulled with the servers' credential helper.
 const actionLogin = "login"
 
-var registryID = regexp.MustCompile(`^([a-z0-9.-]*[a-z0-9]|\[[0-9a-f:]+\])(:[0-9]+)?$`)
+var registryID = lazyregexp.New(`^([a-z0-9.-]*[a-z0-9]|\[[0-9a-f:]+\])(:[0-9]+)?$`)
 
 // validRegistry refuses spellings that no normalized image name has.
 func validRegistry(id string) bool {

@@ -2,12 +2,12 @@ package policy
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 
 	"github.com/cedar-policy/cedar-go"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 )
 
@@ -18,8 +18,8 @@ const (
 
 // Rules that name anything else, such as a wildcard, could never match.
 var (
-	secretID    = regexp.MustCompile(`^[\w.-]+/[\w.-]+$`)
-	namespaceID = regexp.MustCompile(`^[\w.-]+$`)
+	secretID    = lazyregexp.New(`^[\w.-]+/[\w.-]+$`)
+	namespaceID = lazyregexp.New(`^[\w.-]+$`)
 )
 
 func hasSecretEnv(spec *fsm.Spec) bool {

@@ -4,12 +4,13 @@ package chaoscmd
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"holdfast/client/lazyregexp"
 )
 
 // repeater gives the command line that does a chaos run again under a seed.
@@ -39,7 +40,7 @@ func repeating(c *cobra.Command, args []string, shaping ...string) repeater {
 	return func(seed uint64) string { return fmt.Sprintf("%s --seed %d", strings.Join(words, " "), seed) }
 }
 
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+var plainWord = lazyregexp.New(`^[\w@%+=:,./-]+$`)
 
 // shellWord is s as a POSIX shell takes it for one word.
 func shellWord(s string) string {

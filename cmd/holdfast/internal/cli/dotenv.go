@@ -5,15 +5,15 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 
+	"holdfast/client/lazyregexp"
 	"holdfast/client/textfile"
 )
 
 const envPrefix = "HOLDFAST_"
 
 // ownSetting matches a line of .env that is meant for holdfast, however malformed.
-var ownSetting = regexp.MustCompile(`(?:^|[\r\n])[^#=\r\n]*\b` + envPrefix)
+var ownSetting = lazyregexp.New(`(?:^|[\r\n])[^#=\r\n]*\b` + envPrefix)
 
 // readDotenv returns the HOLDFAST_ variables of ./.env. Another program's file is
 // ignored. One that might hold settings but cannot be read is an error, because
@@ -39,7 +39,7 @@ func (a *App) readDotenv() (map[string]string, error) {
 		return nil, Usagef(".env: more than %d bytes", textfile.MaxSize)
 	}
 	// Without NULs, ASCII looks the same in every Unicode encoding.
-	if !ownSetting.Match(bytes.ReplaceAll(raw, []byte{0}, nil)) {
+	if !ownSetting().Match(bytes.ReplaceAll(raw, []byte{0}, nil)) {
 		return nil, nil
 	}
 	vars, err := textfile.ParseEnv(".env", raw, envPrefix)

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/lazyregexp"
 )
 
 const workDir = "/work"
@@ -122,9 +123,9 @@ func (l layout) taskScript(j *Job) string {
 	script = interpreter().ReplaceAllString(l.relocate(script), "python3 -I "+launcher+" -m snakemake ")
 	if j.mayRunOtherRules() {
 		// Parameters and code can differ by their paths alone, which is no reason to run a rule again.
-		script = rerunTriggers.ReplaceAllString(script, "--rerun-triggers mtime")
+		script = rerunTriggers().ReplaceAllString(script, "--rerun-triggers mtime")
 	}
 	return script
 }
 
-var rerunTriggers = regexp.MustCompile(`--rerun-triggers( '?[a-z][a-z-]*'?)+`)
+var rerunTriggers = lazyregexp.New(`--rerun-triggers( '?[a-z][a-z-]*'?)+`)

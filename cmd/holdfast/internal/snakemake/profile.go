@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"holdfast/client/lazyregexp"
 )
 
 // Profile describes a Snakemake profile that runs jobs through the CLI.
@@ -84,7 +85,7 @@ func (p Profile) script(action string) string {
 	return fmt.Sprintf("#!/bin/sh\nexec %s \"$@\"\n", strings.Join(words, " "))
 }
 
-var plainWord = regexp.MustCompile(`^[\w./:=,@%+-]+$`)
+var plainWord = lazyregexp.New(`^[\w./:=,@%+-]+$`)
 
 func shellQuote(word string) string {
 	if plainWord.MatchString(word) {

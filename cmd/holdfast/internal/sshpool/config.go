@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -21,7 +20,7 @@ import (
 const maxJumps = 8
 
 var (
-	hostPattern        = regexp.MustCompile(`^[\w:][\w.:-]*$`)
+	hostPattern        = lazyregexp.New(`^[\w:][\w.:-]*$`)
 	fingerprintPattern = lazyregexp.New(`^SHA256:[A-Za-z0-9+/]{43}$`)
 )
 

@@ -6,12 +6,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/kevinburke/ssh_config"
+
+	"holdfast/client/lazyregexp"
 )
 
 // The library reads neither quotes in Include nor a second criterion in Match, and
@@ -24,9 +25,9 @@ const (
 const maxIncludeDepth = 16 // as in OpenSSH
 
 var (
-	directive     = regexp.MustCompile(`(?i)^\s*(include|match)(?:\s*=|\s)(.*)`)
-	argument      = regexp.MustCompile(`#.*|(?:"[^"]*"|'[^']*'|\S)+`)
-	quoted        = regexp.MustCompile(`"([^"]*)"|'([^']*)'`)
+	directive     = lazyregexp.New(`(?i)^\s*(include|match)(?:\s*=|\s)(.*)`)
+	argument      = lazyregexp.New(`#.*|(?:"[^"]*"|'[^']*'|\S)+`)
+	quoted        = lazyregexp.New(`"([^"]*)"|'([^']*)'`)
 	matchCriteria = strings.Fields("all canonical command exec final host localnetwork localuser originalhost sessiontype tagged user version")
 )
 
@@ -49,7 +50,7 @@ func readConfigs(paths []string, home, dir string, depth int) (configs []*config
 		}
 		c, lines := &configFile{}, strings.Split(string(text), "\n")
 		for i, line := range lines {
-			m := directive.FindStringSubmatch(line)
+			m := directive().FindStringSubmatch(line)
 			switch {
 			case m == nil:
 			case strings.EqualFold(m[1], "match"):
@@ -71,9 +72,9 @@ func readConfigs(paths []string, home, dir string, depth int) (configs []*config
 }
 
 func arguments(text string) (args []string) {
-	for _, word := range argument.FindAllString(text, -1) {
+	for _, word := range argument().FindAllString(text, -1) {
 		if !strings.HasPrefix(word, "#") {
-			args = append(args, quoted.ReplaceAllString(word, "$1$2"))
+			args = append(args, quoted().ReplaceAllString(word, "$1$2"))
 		}
 	}
 	return args

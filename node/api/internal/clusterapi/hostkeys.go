@@ -3,20 +3,20 @@ package clusterapi
 import (
 	"context"
 	"net/http"
-	"regexp"
 	"strings"
 
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/knownhosts"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/api/internal/core"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/display"
 )
 
-var pinnedHostPattern = regexp.MustCompile(`^([\w:][\w.:-]*|\[[\w.:-]+\]:\d+)$`)
+var pinnedHostPattern = lazyregexp.New(`^([\w:][\w.:-]*|\[[\w.:-]+\]:\d+)$`)
 
 func (s *Routes) registerHostKeys(server *core.Server) {
 	core.Register(server, core.Operation{

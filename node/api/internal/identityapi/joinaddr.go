@@ -3,12 +3,12 @@ package identityapi
 import (
 	"net"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"time"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/auth"
 	"holdfast/node/internal/framework/problem"
@@ -21,7 +21,7 @@ const (
 	longJoinTTL = 7 * 24 * time.Hour
 )
 
-var hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
+var hostName = lazyregexp.New(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
 
 func isIPAddr(addr string) bool {
 	_, err := netip.ParseAddrPort(addr)

@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"io"
 	"path"
-	"regexp"
 	"strconv"
 	"time"
 
 	"holdfast/client"
 	"holdfast/client/blob"
+	"holdfast/client/lazyregexp"
 )
 
 // This file copies the outputs of a task or a sweep into a workspace. Each archive is streamed
@@ -199,11 +199,11 @@ func (c *collector) copyItems(ctx context.Context, sweep string, from int64) err
 	return nil
 }
 
-var unsafeInName = regexp.MustCompile(`[^A-Za-z0-9._=+-]+`)
+var unsafeInName = lazyregexp.New(`[^A-Za-z0-9._=+-]+`)
 
 // itemDirectory is unique in its sweep, sorts in the order of the items, and needs no quotes in a shell.
 func itemDirectory(index int64, item string) string {
-	return fmt.Sprintf("%04d-%.64s", index, unsafeInName.ReplaceAllString(item, "_"))
+	return fmt.Sprintf("%04d-%.64s", index, unsafeInName().ReplaceAllString(item, "_"))
 }
 
 func (c *collector) copyArchive(ctx context.Context, stored *client.Blob, dir string) (files int, _ error) {

@@ -3,9 +3,9 @@ package pipeline
 import (
 	"cmp"
 	"context"
-	"regexp"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/audit"
 )
@@ -54,14 +54,14 @@ func (p *Pipeline) PersonalToken(c *Caller) string {
 	return c.Token.ID
 }
 
-var bearerToken = regexp.MustCompile(`^(?i:bearer) hf_([a-z2-7]{10})_`)
+var bearerToken = lazyregexp.New(`^(?i:bearer) hf_([a-z2-7]{10})_`)
 
 // triedToken returns the ID in a refused credential. Anybody can claim one, so it is no principal.
 func (p *Pipeline) triedToken(c *Caller) string {
 	if len(c.Authorization) != 1 || !p.recordsTokens() {
 		return ""
 	}
-	match := bearerToken.FindStringSubmatch(c.Authorization[0])
+	match := bearerToken().FindStringSubmatch(c.Authorization[0])
 	if match == nil {
 		return ""
 	}
@@ -130,10 +130,10 @@ func (p *Pipeline) Denied(c *Caller, action, target, outcome string) {
 }
 
 // tokenSecrets matches a whole token pasted where its ID belongs.
-var tokenSecrets = regexp.MustCompile(`(hf_[a-z2-7]{10}_|hfj_)[a-z2-7]+`)
+var tokenSecrets = lazyregexp.New(`(hf_[a-z2-7]{10}_|hfj_)[a-z2-7]+`)
 
 // HideTokens removes the secret part of the cluster's tokens from a text.
-func HideTokens(text string) string { return tokenSecrets.ReplaceAllString(text, "$1...") }
+func HideTokens(text string) string { return tokenSecrets().ReplaceAllString(text, "$1...") }
 
 func redact(target string) string {
 	target = HideTokens(target)

@@ -7,8 +7,9 @@ import (
 	"io"
 	"os"
 	"path"
-	"regexp"
 	"syscall"
+
+	"holdfast/client/lazyregexp"
 )
 
 // These bound the work that a task's outputs can cause outside its own limits.
@@ -18,7 +19,7 @@ const (
 )
 
 // tarName leaves out the formats that can take much memory or time to decompress.
-var tarName = regexp.MustCompile(`\.(tar|tar\.gz|tgz)$`)
+var tarName = lazyregexp.New(`\.(tar|tar\.gz|tgz)$`)
 
 // warnOfArchivedLink names an archive that has the link to the key table instead of its content, as after "tar cf x.tar .".
 func warnOfArchivedLink(root *os.Root, archives []string) string {

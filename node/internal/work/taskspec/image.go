@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"regexp"
 	"slices"
 	"strings"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
@@ -22,7 +22,7 @@ const defaultWritableBytes = 2 << 30
 
 const MaxUserBytes = 129 // two names of 64 bytes
 
-var UserAndGroup = regexp.MustCompile(`^[\w.][\w.$-]*(:[\w.][\w.$-]*)?$`)
+var UserAndGroup = lazyregexp.New(`^[\w.][\w.$-]*(:[\w.][\w.$-]*)?$`)
 
 func convertImage(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	if t.Image == "" {

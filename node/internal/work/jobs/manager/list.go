@@ -2,16 +2,16 @@ package manager
 
 import (
 	"context"
-	"regexp"
 
 	"holdfast/client"
+	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 )
 
 // jobKey matches what fsm.JobID.Key returns.
-var jobKey = regexp.MustCompile(`^f[0-9a-f]{15}$`)
+var jobKey = lazyregexp.New(`^f[0-9a-f]{15}$`)
 
 // listPageBytes ends a page of jobs early. It holds the longest page of jobs with 20 steps each.
 const listPageBytes = 16 << 20

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,7 +26,7 @@ const maxArrayLineBytes = 16 << 10
 
 var (
 	stepName    = lazyregexp.New(`^[\pL\pN_][\pL\pN_.-]*$`) // it may become a directory
-	taskOrJobID = regexp.MustCompile(`^[tj][0-9]+$`)
+	taskOrJobID = lazyregexp.New(`^[tj][0-9]+$`)
 )
 
 // Plan checks a job as submission checks a task, and stores its arrays' lines.
