@@ -163,7 +163,7 @@ func (in *invocation) holdJob(ctx context.Context, job string) (*allocation, err
 		streams := &client.ExecStreams{Stdin: input, Stdout: output, Stderr: &complaint}
 		result, err := in.api.Exec(context.WithoutCancel(ctx), task, client.ExecRequest{Command: supervisor.AllocationCommand}, streams)
 		if err != nil {
-			held.why, held.cutOff = err.Error(), true
+			held.why, held.cutOff = err.Error(), isCutOff(err)
 			return
 		}
 		held.why, held.cutOff = cmp.Or(strings.TrimSpace(complaint.String()), result.Message), result.Reason == "lost"
@@ -250,7 +250,7 @@ func (in *invocation) release(ctx context.Context, held *allocation, code int) {
 func (in *invocation) reportRevoked(ctx context.Context, held *allocation) {
 	id, why := slurm.Number(held.job), held.why
 	if held.cutOff {
-		why = fmt.Sprintf("Its connection was lost (%s): use sbatch for work that must outlast a server's restart", why)
+		why = "Its connection was lost: use sbatch for work that must outlast a server's restart"
 	}
 	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()
