@@ -58,5 +58,6 @@ func (r PoolRecord) Worker() WorkerView {
 		Disk:    WorkerDisk{Known: r.DiskBytes > 0, TotalBytes: r.DiskBytes},
 		Devices: DeviceOfferOf(r.Abilities).On(r.CPUMillis, r.MemoryBytes),
 	}
+	w.Namespaces = NamespacesOf(r.Abilities)
 	return w.Idle()
 }

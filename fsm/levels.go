@@ -332,3 +332,6 @@ const SuccessionLevel = 13
 
 // StrictSlurmLevel is the feature level of Spec.StrictSlurm, and of strict partitions.
 const StrictSlurmLevel = 13
+
+// NodeNamespacesLevel is the feature level from which commands keep a task off a node that does not admit its namespace.
+const NodeNamespacesLevel = 13

@@ -29,6 +29,7 @@ type WorkerView struct {
 	ID               NodeID
 	Labels           []Label
 	Abilities        []string
+	Namespaces       NodeNamespaces
 	FreeCPUMillis    int64 // never negative
 	FreeMemoryBytes  int64
 	TotalCPUMillis   int64
@@ -103,6 +104,7 @@ func (s *State) PlanView(perClass, classes int) PlanView {
 // viewWorker is workerView with what the tables know of the node.
 func (m *machine) viewWorker(n *node) WorkerView {
 	w := m.workerView(n, m.limits.RunningPerNode)
+	w.Namespaces = n.namespaces // the scheduler heeds them at every feature level
 	w.Devices.Used.Units = m.unitsInUse(n)
 	report, known := NodeDisks.Get(m, string(n.id))
 	w.Disk = n.diskAs(report, known)

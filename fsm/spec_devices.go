@@ -308,6 +308,7 @@ func (d *WorkerDevices) Withheld(s *Shape) (cpuMillis, memoryBytes int64) {
 func (n *node) describe(desc Node) {
 	used := n.devices.Used
 	n.desc = desc
+	n.namespaces = NamespacesOf(desc.Abilities)
 	n.devices = DeviceOfferOf(desc.Abilities).On(int64(desc.CPUMillis), int64(desc.MemoryBytes))
 	n.devices.Used = used
 }

@@ -22,6 +22,8 @@ type node struct {
 	cpuLimit int64     // see WorkerView.CPULimitMillis
 	devices  WorkerDevices
 	loans    []Loan // of its running tasks, without Priority, Leaving and Excess
+
+	namespaces NodeNamespaces // from desc
 }
 
 // stoppingAttempt was superseded while its worker was alive, and may still run. It

@@ -33,8 +33,10 @@ func (m *machine) reserveWaiver() *ReserveWaiver {
 	var pools []WorkerView
 	wanted := false
 	for record := range Pools.Scan(m, "", "") {
-		pools = append(pools, record.Worker())
-		wanted = wanted || pools[len(pools)-1].Devices.KeptByDefault
+		w := record.Worker()
+		w.Namespaces = m.enforced(w.Namespaces)
+		pools = append(pools, w)
+		wanted = wanted || w.Devices.KeptByDefault
 	}
 	for _, n := range m.nodeOrder {
 		wanted = wanted || n.devices.KeptByDefault

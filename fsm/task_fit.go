@@ -22,6 +22,8 @@ const (
 	LackSharing  // the task or one on the node is Exclusive
 	LackTime     // the task may outlast the time until the node's scheduled drain
 
+	LackNamespace // the node takes only the work of other namespaces
+
 	// advisoryLacks do not make a command refuse an assignment. The worker checks its disk again.
 	advisoryLacks = LackKeptCPU | LackKeptMemory | LackDisk | LackFullDisk
 )
@@ -46,6 +48,11 @@ func (w *WorkerView) CouldRun(s *Shape) bool {
 
 // Fits is WorkerView.Suits for a node with these labels and abilities.
 func (s *Shape) Fits(labels []Label, abilities []string) bool {
+	return NamespacesOf(abilities).Admit(s.Namespace) && s.FitsInAnyNamespace(labels, abilities)
+}
+
+// FitsInAnyNamespace is Fits without regard to the namespaces that the node admits.
+func (s *Shape) FitsInAnyNamespace(labels []Label, abilities []string) bool {
 	w := WorkerView{Labels: labels, Abilities: abilities}
 	if s.Devices != "" {
 		w.Devices.ForOneTask = DeviceOfferOf(abilities).ForOneTask()
@@ -68,6 +75,9 @@ func (w *WorkerView) lacksTraits(s *Shape) (lack Lack) {
 	}
 	if w.lacksTime(s, 1) {
 		lack |= LackTime
+	}
+	if !w.Namespaces.Admit(s.Namespace) {
+		lack |= LackNamespace
 	}
 	return lack
 }
@@ -158,6 +168,7 @@ func (m *machine) workerView(n *node, slots int) WorkerView {
 		ID:               n.id,
 		Labels:           n.desc.Labels,
 		Abilities:        n.desc.Abilities,
+		Namespaces:       m.enforced(n.namespaces),
 		FreeCPUMillis:    max(0, int64(n.desc.CPUMillis)-used.CPUMillis),
 		FreeMemoryBytes:  max(0, int64(n.desc.MemoryBytes)-used.MemoryBytes),
 		TotalCPUMillis:   int64(n.desc.CPUMillis),
@@ -168,4 +179,12 @@ func (m *machine) workerView(n *node, slots int) WorkerView {
 		CPULimitMillis:   n.cpuLimit,
 		Sharers:          used.Sharers,
 	}
+}
+
+// enforced returns a node's namespaces as far as commands may heed them. An older replica admits all.
+func (m *machine) enforced(names NodeNamespaces) NodeNamespaces {
+	if m.cluster.Level < NodeNamespacesLevel {
+		return nil
+	}
+	return names
 }

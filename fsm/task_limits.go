@@ -92,7 +92,10 @@ func (m *machine) memoryThatFits(s Shape, wanted uint64) uint64 {
 		if waived || m.cluster.Level < DevicesLevel { // an older replica sees no offer in the abilities
 			w.Devices = WorkerDevices{}
 		}
-		if cpu, memory := w.TotalFor(&s); cpu >= int64(s.CPUMillis) && s.Fits(w.Labels, w.Abilities) {
+		if !w.Namespaces.Admit(s.Namespace) {
+			continue
+		}
+		if cpu, memory := w.TotalFor(&s); cpu >= int64(s.CPUMillis) && s.FitsInAnyNamespace(w.Labels, w.Abilities) {
 			largest = max(largest, uint64(memory))
 		}
 	}

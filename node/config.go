@@ -41,6 +41,7 @@ type Config struct {
 	// Lasting, if set, takes this configuration's place in the config.yaml of a new node.
 	Lasting             *Config           `yaml:"-" json:"-"`
 	Labels              map[string]string `yaml:"labels" reload:"yes" doc:"Matched by tasks' constraints"`
+	Namespaces          []string          `yaml:"namespaces" reload:"yes" default:"all" doc:"Up to 16 namespaces, whose tasks and workspaces alone the node takes; see docs/operate/namespaces.md#nodes-for-one-tenant"`
 	CPUMillis           int64             `yaml:"cpu_millis" reload:"yes" default:"1000 per CPU, or the cgroup limit" doc:"Total CPU for tasks; at most 64,000 per CPU; -1 accepts no tasks; see docs/operate/hosts.md#cgroups"`
 	MemoryBytes         int64             `yaml:"memory_bytes" reload:"yes" default:"7/8 of memory or of the cgroup limit" doc:"Total memory for tasks; -1 accepts no tasks"`
 	ReservedMemoryBytes int64             `yaml:"reserved_memory_bytes" reload:"yes" doc:"Memory for other programs, such as a server beside a worker; the node treats the host as that much smaller, by at most half"`
@@ -267,6 +268,9 @@ func (c *Config) FromEnv(lookup func(string) (string, bool)) error {
 	if v, ok := lookup("HOLDFAST_PEERS"); ok {
 		c.Peers = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
 	}
+	if v, ok := lookup("HOLDFAST_NAMESPACES"); ok {
+		c.Namespaces = strings.FieldsFunc(v, func(r rune) bool { return r == ',' || r == ' ' })
+	}
 	if v, ok := lookup("HOLDFAST_LABELS"); ok {
 		labels, err := ParseLabels(strings.FieldsFunc(v, func(r rune) bool { return r == ',' }))
 		if err != nil {
@@ -373,6 +377,9 @@ func (c *Config) Validate() error {
 		if _, _, err := net.SplitHostPort(p); err != nil {
 			bad("peers", "%q: want host:port", p)
 		}
+	}
+	if err := validateNamespaces(c.Namespaces); err != nil {
+		bad("namespaces", "%v", err)
 	}
 	if len(c.Name) > 128 {
 		bad("name", "%d bytes, at most 128", len(c.Name))

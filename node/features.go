@@ -110,7 +110,8 @@ var features = []feature.Feature{
 // attemptHooks prepare each attempt in this order. A later hook overrides the
 // variables of an earlier one, and finishes before it.
 var attemptHooks = []attempt.Hook{
-	hostmounts.Hook,                   // first: an attempt that it postpones has prepared nothing
+	attempt.NamespaceHook,             // first: an attempt that it postpones has prepared nothing
+	hostmounts.Hook,                   // likewise
 	owners.Hook,                       // likewise
 	attempt.DiskHook,                  // likewise
 	bucketoutput.Hook,                 // likewise

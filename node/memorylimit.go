@@ -26,6 +26,7 @@ func sandboxLimit(offer, host int64) int64 {
 func (n *Node) publishOffer() {
 	o, published := n.offer.Load(), n.features.Offer()
 	published.Outbound, published.CheckAccountGroups = o.dialer, o.cfg.Sandbox.AccountCheckGroups
+	published.Namespaces = o.cfg.Namespaces
 	if o.capacity.MemoryBytes > published.MemoryBytes {
 		n.limitSandboxes(&published)
 	}

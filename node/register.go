@@ -62,6 +62,7 @@ func (n *Node) description() fsm.Node {
 	d.Abilities = append(d.Abilities, images.Ability(runtime.GOARCH))
 	d.Abilities = append(d.Abilities, offer.host.Abilities()...)
 	d.Abilities = append(d.Abilities, n.devices.Abilities()...)
+	d.Abilities = append(d.Abilities, fsm.NodeNamespaces(offer.cfg.Namespaces).Abilities()...)
 	slices.Sort(d.Abilities)
 	return d
 }

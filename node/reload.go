@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/worker"
 )
@@ -146,6 +147,9 @@ func (n *Node) fixedAtStart(next *offer) (fixed []string) {
 
 // withdrawn describes what an attempt has that the node no longer offers. holders are those of withdrawn devices.
 func withdrawn(run worker.Run, next *offer, changed []string, holders []any) (kept []string) {
+	if namespace := fsm.NamespaceName(run.Spec.Shape.Namespace); !fsm.NodeNamespaces(next.cfg.Namespaces).Admit(namespace) {
+		kept = append(kept, "its place, although the node no longer admits namespace "+namespace)
+	}
 	for i, mount := range run.Spec.Mounts {
 		one := *run.Spec
 		one.Mounts = run.Spec.Mounts[i : i+1]

@@ -32,7 +32,7 @@ func Explain(view fsm.PlanView, shape *fsm.Shape) string {
 		switch lack := w.Lacks(shape); {
 		case lack == 0:
 			fit++
-		case lack.Has(fsm.LackLabel | fsm.LackAbility | fsm.LackOffer | fsm.LackTime):
+		case lack.Has(fsm.LackLabel | fsm.LackAbility | fsm.LackOffer | fsm.LackTime | fsm.LackNamespace):
 			counts[misfit(w, shape, lack)]++
 		default:
 			short = append(short, lacking(w, shape, lack))
@@ -74,6 +74,8 @@ func Explain(view fsm.PlanView, shape *fsm.Shape) string {
 // misfit says why a task may not run on a worker, whatever its load.
 func misfit(w *fsm.WorkerView, shape *fsm.Shape, lack fsm.Lack) string {
 	switch {
+	case lack.Has(fsm.LackNamespace):
+		return "lack " + fsm.NamespaceName(shape.Namespace) + " in the node key namespaces"
 	case lack.Has(fsm.LackLabel):
 		unmet := slices.IndexFunc(shape.Constraints, func(c fsm.Constraint) bool { return !c.Matches(w.Labels) })
 		return "lack label " + describe(&shape.Constraints[unmet])

@@ -28,6 +28,7 @@ func Plan(view fsm.PlanView, bounds Bounds) []fsm.Assignment {
 // planner builds one plan.
 type planner struct {
 	hasWindows bool // some worker has a scheduled drain
+	hasTenants bool // some worker admits only some namespaces
 
 	past     *history
 	now      int64
@@ -88,6 +89,7 @@ func newPlanner(view fsm.PlanView, bounds Bounds, past *history) *planner {
 		return p
 	}
 	p.hasWindows = slices.ContainsFunc(view.Workers, func(w fsm.WorkerView) bool { return w.DrainAt != 0 })
+	p.hasTenants = slices.ContainsFunc(view.Workers, func(w fsm.WorkerView) bool { return len(w.Namespaces) > 0 })
 	p.victimsOf, p.preempted = map[fsm.TaskID][]fsm.TaskID{}, map[fsm.TaskID]bool{}
 	p.returned = map[string]fsm.Resources{}
 	p.retaken, p.withheldAt = map[site][]retaken{}, map[site]bool{}

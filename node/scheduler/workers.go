@@ -98,6 +98,7 @@ type groupKey struct {
 	borrows                       bool
 	timeout                       time.Duration // set only while a worker has a drain window
 	yields                        bool          // to such a window
+	namespace                     string        // set only while a worker admits only some
 }
 
 func (p *planner) groupOf(class *pending) *group {
@@ -109,6 +110,9 @@ func (p *planner) groupOf(class *pending) *group {
 	key := groupKey{devices: s.Devices, abilities: keyOf(s.Abilities), needs: keyOf(s.Needs), borrows: class.borrows}
 	if p.hasWindows {
 		key.timeout, key.yields = s.RunTimeout, s.Preemptible || s.IsWorkspace()
+	}
+	if p.hasTenants {
+		key.namespace = s.Namespace
 	}
 	if len(s.Constraints) > 0 {
 		key.constraints = fmt.Sprintf("%q", s.Constraints)

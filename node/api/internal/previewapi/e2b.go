@@ -128,7 +128,7 @@ func (s *Routes) serveE2B(ctx context.Context, c *core.Call, _ *e2bInput) (_ *co
 	svc := s.e2b
 	req := e2b.Request{
 		Caller: c.Caller, Domain: strings.TrimSuffix(previewDomain.Get(s.state), ":443"), MaxShare: previewMaxShare.Get(s.state),
-		Defaults:    s.addSandboxDefaults,
+		Defaults:    func(req *client.WorkspaceRequest) { s.addSandboxDefaults(c.Namespace, req) },
 		DiscardBody: func() { discardBody(c) },
 		AllowPauses: func() func() { return c.W.AllowPauses(ctx, e2bPause) },
 		Template: func(ctx context.Context, name string, customize func(*client.WorkspaceRequest) error) (client.WorkspaceRequest, bool, error) {
@@ -151,14 +151,14 @@ func (s *Routes) serveE2B(ctx context.Context, c *core.Call, _ *e2bInput) (_ *co
 }
 
 // addSandboxDefaults gives a sandbox what programs for E2B expect, as far as the nodes can.
-func (s *Routes) addSandboxDefaults(req *client.WorkspaceRequest) {
+func (s *Routes) addSandboxDefaults(namespace string, req *client.WorkspaceRequest) {
 	if s.state.RequireLevel(4, "").Code != fsm.OK {
 		return
 	}
 	req.Spec.KeepTmp = true
 	// A save keeps the kind of root that it was made with.
 	fresh := req.Spec.Image == "" && req.From == "" && req.FromSave == ""
-	if fresh && workspace.AnyNodeSuits(s.state, &fsm.Shape{Abilities: []string{sandbox.AbilityWritable}}) {
+	if fresh && workspace.AnyNodeSuits(s.state, &fsm.Shape{Namespace: fsm.ShapeNamespace(namespace), Abilities: []string{sandbox.AbilityWritable}}) {
 		req.Spec.Writable = true
 	}
 }

@@ -3,6 +3,7 @@ package feature
 import (
 	"sync/atomic"
 
+	"holdfast/fsm"
 	"holdfast/node/internal/lib/outbound"
 )
 
@@ -14,6 +15,8 @@ type Offer struct {
 	MemoryBytes, SandboxLimitBytes int64
 	// CheckAccountGroups is sandbox.account_check_groups.
 	CheckAccountGroups bool
+	// Namespaces is the key namespaces.
+	Namespaces fsm.NodeNamespaces
 }
 
 // Offer returns the latest that was set, or the zero value.

@@ -21,7 +21,7 @@ var accounted = map[string]string{
 	"check leavers":                               "sandbox.account_check_groups",
 	"check previews":                              "previews.domain previews.embed_origins",
 	"no valid value is over a week":               "previews.max_share",
-	"check containers":                            "sandbox.account_containers",
+	"check containers":                            "sandbox.account_containers namespaces",
 	"check runtime":                               "sandbox.gvisor",
 	"check node-options":                          "sandbox.paths sandbox.allow_missing sandbox.egress_allow sandbox.account_paths sandbox.account_homes sandbox.account_uids sandbox.account_gids",
 	"check isolation runs with them":              "sandbox.root sandbox.etc sandbox.uid_base sandbox.uid_count cgroup",

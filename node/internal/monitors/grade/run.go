@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	home      = "holdfast-grade" // the namespace of the checks, and the name of their tokens
-	neighbour = "holdfast-grade-other"
+	home      = fsm.GradeNamespace // the namespace of the checks, and the name of their tokens
+	neighbour = fsm.OtherGradeNamespace
 
 	// Together, under two minutes.
 	runTimeout     = 95 * time.Second

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	"holdfast/client/units"
 	"holdfast/fsm"
@@ -48,12 +49,14 @@ func (p Pool) observe(workers []fsm.WorkerView) (record fsm.PoolRecord, hasWorke
 	for _, a := range record.Abilities {
 		abilities[a] = true
 	}
+	admitsAll := p.seen() && p.Record.EmptySince == 0 && len(fsm.NamespacesOf(record.Abilities)) == 0
 	labels := p.workerLabels()
 	for _, w := range workers {
 		if !containsAll(w.Labels, labels) {
 			continue
 		}
 		hasWorkers = true
+		admitsAll = admitsAll || len(w.Namespaces) == 0
 		record.CPUMillis = max(record.CPUMillis, w.TotalCPUMillis)
 		record.MemoryBytes = max(record.MemoryBytes, w.TotalMemoryBytes)
 		record.DiskBytes = max(record.DiskBytes, w.Disk.TotalBytes)
@@ -62,6 +65,9 @@ func (p Pool) observe(workers []fsm.WorkerView) (record fsm.PoolRecord, hasWorke
 				abilities[a] = true
 			}
 		}
+	}
+	if admitsAll {
+		maps.DeleteFunc(abilities, func(a string, _ bool) bool { return strings.HasPrefix(a, fsm.NamespacePrefix) })
 	}
 	record.Abilities = slices.Sorted(maps.Keys(abilities))
 	return record, hasWorkers
@@ -77,6 +83,8 @@ func (p Pool) Misfit(s *fsm.Shape) string {
 	idle.Devices.Waiver = p.waiver
 	switch lack := idle.Lacks(s); {
 	case !p.seen():
+	case lack.Has(fsm.LackNamespace):
+		return "do not admit namespace " + fsm.NamespaceName(s.Namespace)
 	case lack.Has(fsm.LackOffer):
 		kind := idle.Devices.ForOneTask.Lacks(s.Devices)
 		return fmt.Sprintf("have %d %s devices, the task wants %d", idle.Devices.ForOneTask.Count(kind), kind, s.Devices.Count(kind))

@@ -141,3 +141,16 @@ func TestPoolsAreNotRecordedBeforeTheirLevel(t *testing.T) {
 		t.Error("the pool has a record")
 	}
 }
+
+func TestPoolAdmitsWhatAnyOfItsWorkersDoes(t *testing.T) {
+	r := newRig(t)
+	r.start("a", "small", gib, fsm.NamespacePrefix+"lab")
+	if why := r.small().Misfit(&fsm.Shape{}); why != "do not admit namespace default" || r.small().Misfit(&fsm.Shape{Namespace: "lab"}) != "" {
+		t.Errorf("the pool's workers %q", why)
+	}
+	r.start("b", "small", gib, "native")
+	r.remove("b")
+	if why := r.small().Misfit(&fsm.Shape{}); why != "" {
+		t.Errorf("after one that admitted all, the pool's workers %s", why)
+	}
+}

@@ -73,6 +73,9 @@ func (s *Admitter) Admit(c *pipeline.Caller, spec *fsm.Spec, prefix string) *pro
 	if p := s.supported(spec); p != nil {
 		return p
 	}
+	if p := admitGradeNamespace(c, spec); p != nil {
+		return p
+	}
 	if p := s.admitHostAccount(c, spec, prefix); p != nil {
 		return p
 	}

@@ -62,11 +62,11 @@ func (s *Admitter) needPaths(spec *fsm.Spec) {
 }
 
 // anyNodeMeets reports whether a node has the labels and abilities for a shape, or
-// may have them when it has started.
+// may have them when it has started. Work that such a node does not admit waits, and says why.
 func (s *Admitter) anyNodeMeets(shape *fsm.Shape) bool {
 	return pools.MayStart(s.Host.State, shape) || slices.ContainsFunc(s.Host.State.Nodes(), func(n fsm.NodeView) bool {
 		// A node names its abilities only after its trials, and serves requests before that.
 		starting := len(n.Abilities) == 0 && (!n.Lost || string(n.ID) == s.Host.NodeID)
-		return !n.Removed && (starting || shape.Fits(n.Labels, n.Abilities))
+		return !n.Removed && (starting || shape.FitsInAnyNamespace(n.Labels, n.Abilities))
 	})
 }
