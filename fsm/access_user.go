@@ -33,6 +33,10 @@ type User struct {
 	HostAccount *HostAccount `cbor:"490,keyasint,omitempty"` // from HostAccountLevel
 	// ExtraHostGroups are the groups of HostAccount that the host did not give it when it was bound, from ExtraGroupsLevel.
 	ExtraHostGroups []uint32 `cbor:"491,keyasint,omitempty"`
+	// HostBoundAt is replaced whenever an admin binds HostAccount, also to the same account. From ReusedUIDLevel.
+	HostBoundAt int64 `cbor:"492,keyasint,omitempty"`
+	// HostSuspension says why a server takes the UID of HostAccount for somebody else's. It ends with the binding.
+	HostSuspension string `cbor:"493,keyasint,omitempty"`
 
 	// SignOuts counts how often an admin has signed the user out, from JobSocketLevel. Unlike
 	// Epoch, it stays when the user changes a password.
@@ -97,6 +101,9 @@ func (c *PutUser) validate() error {
 }
 
 func (c *PutUser) featureLevel() uint32 {
+	if c.User.HostBoundAt != 0 || c.User.HostSuspension != "" {
+		return ReusedUIDLevel
+	}
 	if len(c.User.ExtraHostGroups) > 0 {
 		return ExtraGroupsLevel
 	}

@@ -335,3 +335,6 @@ const StrictSlurmLevel = 13
 
 // NodeNamespacesLevel is the feature level from which commands keep a task off a node that does not admit its namespace.
 const NodeNamespacesLevel = 13
+
+// ReusedUIDLevel is the feature level of User.HostBoundAt and User.HostSuspension.
+const ReusedUIDLevel = 13

@@ -94,7 +94,7 @@ type SandboxConfig struct {
 	AccountUIDs  []string `yaml:"account_uids" doc:"Up to four ranges of user IDs that such an account may have, as in 1000-59999"`
 	AccountGIDs  []string `yaml:"account_gids" doc:"Likewise for its groups"`
 
-	AccountCheckGroups bool `yaml:"account_check_groups" reload:"yes" doc:"Each attempt loses the bound groups that this host no longer gives its account"`
+	AccountCheckGroups bool `yaml:"account_check_groups" reload:"yes" doc:"Each attempt loses the bound groups that this host no longer gives its account, and waits if the host has given its user ID to somebody else; see docs/run/host-accounts.md#when-a-user-id-is-reused"`
 	AccountContainers  bool `yaml:"account_containers" doc:"Tasks with a host account may ask to run Apptainer, which exposes more of the kernel; see docs/run/slurm-pipelines.md#apptainer"`
 	// LocalAccount is the host account of those who use the node's socket. It is for a cluster of one node.
 	LocalAccount        *client.HostAccount `yaml:"-" json:"-"`

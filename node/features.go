@@ -73,7 +73,7 @@ var features = []feature.Feature{
 	attempt.Statuses,      // and what a server asks about their attempts
 	hostmounts.Feature,    // probes the file systems that tasks mount
 	hostmounts.Submounts,  // and those below them
-	hostgroups.Feature,    // compares bound groups with the host's
+	hostgroups.Feature,    // compares bound accounts with the host's
 	blobs.Feature,         // stores for images, jobs, workspaces and backups
 	archive.Feature,       // keeps finished tasks in blobs
 	images.Feature,        // pulls with secrets, and keeps imports as blobs

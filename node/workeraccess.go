@@ -9,6 +9,7 @@ import (
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/lib/uplink"
 	"holdfast/node/internal/monitors/health"
+	"holdfast/node/internal/security/hostgroups"
 	"holdfast/node/internal/storage/images"
 	"holdfast/node/internal/work/ephemeral"
 	"holdfast/node/rpc"
@@ -27,11 +28,11 @@ const (
 	maxContacts = 7
 )
 
-// openToWorkers lists the methods that act only for the calling node.
+// openToWorkers lists the methods that act only for the calling node, and the list of bound host accounts.
 func openToWorkers(method string) bool {
 	switch method {
 	case methodRoster, methodRegister, methodRenew, methodKeyStatus, methodHolder, methodWorker, methodDisk, methodDeleted, images.MethodChunk, health.MethodFailures,
-		ephemeral.MethodLeave, methodStoredResults:
+		ephemeral.MethodLeave, methodStoredResults, hostgroups.MethodBindings:
 		return true
 	}
 	return strings.HasPrefix(method, attempt.MethodPrefix)

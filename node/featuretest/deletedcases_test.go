@@ -103,15 +103,16 @@ var fileCases = map[string]storeCase{
 	"backups-content.mounted": ofTheCluster, "hold-feature-level": ofTheCluster, "deploy-drained": ofTheCluster,
 	"deploy-succeeding": ofTheCluster, "replaced": ofTheCluster, "predecessor-uids": ofTheCluster,
 	"deploy-unverified": ofTheCluster, "quarantined": ofTheCluster, "join.lock": ofTheCluster, "peers.json": ofTheCluster, "removed-servers": ofTheCluster,
-	"config.yaml": ofTheCluster, "copying-files": ofTheCluster, "holdfast.sock": ofTheCluster,
+	"config.yaml": ofTheCluster, "copying-files": ofTheCluster, "holdfast.sock": ofTheCluster, "uid-holders.json": ofTheCluster,
 }
 
 // dataDirUsers has, for each package of node/internal that uses Host.DataDir, the entries that it writes.
 var dataDirUsers = map[string][]string{
 	"backups": {"backups", "backups.mounted", "backups-content.mounted"}, "blobs": {"blobs", "blob-cache"}, "events": {"events"},
 	"images": {"images", "image-downloads"}, "workcopy": {"workspaces"}, "workspace": {"agents", "memory"},
-	"grade":   nil, // a temporary CA
-	"workdir": nil, // files without a name
+	"hostgroups": {"uid-holders.json"},
+	"grade":      nil, // a temporary CA
+	"workdir":    nil, // files without a name
 }
 
 // storageWay has a tenant store the marker. It notes what a namesake should try, and what must be deleted first.

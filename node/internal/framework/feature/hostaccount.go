@@ -21,6 +21,24 @@ func (h *Host) AccountOf(principal string) *fsm.HostAccount {
 	return nil
 }
 
+// UserOf returns the user that a principal is, if it is one.
+func (h *Host) UserOf(principal string) (fsm.User, bool) {
+	name, isUser := strings.CutPrefix(principal, "user:")
+	if !isUser {
+		return fsm.User{}, false
+	}
+	return fsm.Users.Get(h.State, name)
+}
+
+// WhySuspended says why a principal may not use the host account that it is bound to, or returns "".
+func (h *Host) WhySuspended(principal string) string {
+	u, _ := h.UserOf(principal)
+	if u.HostSuspension == "" {
+		return ""
+	}
+	return fmt.Sprintf("the host account of %s is suspended until an admin binds it again, because its user ID now has another name and home", principal)
+}
+
 // WhyUnbound says why work may no longer run as the account that it was admitted with, or returns "".
 // Its supplementary groups may have changed.
 func (h *Host) WhyUnbound(as *fsm.RunAs) string {
@@ -31,7 +49,7 @@ func (h *Host) WhyUnbound(as *fsm.RunAs) string {
 	case now.Name != then.Name || now.UID != then.UID || now.Group.ID != then.Group.ID || now.Home != then.Home:
 		return fmt.Sprintf("the host account of %s has changed since this work was submitted", as.Principal)
 	}
-	return ""
+	return h.WhySuspended(as.Principal)
 }
 
 // WhyReduced is WhyUnbound that also counts the loss of a supplementary group, which a

@@ -21,6 +21,8 @@ func checkLeavers(p *probe) string {
 	for _, problem := range must(p.asAdmin().Cluster(p.ctx)).Problems {
 		requireOr("holdfast user update NAME --host-account NAME  # or set sandbox.account_check_groups on the nodes",
 			problem.Code != hostgroups.Stale.Code, "%s", problem.Summary)
+		isReuse := problem.Code == hostgroups.Reused.Code || problem.Code == hostgroups.Suspended.Code
+		requireOr("holdfast user update NAME --no-host-account  # or, if it is still the same person, bind the account again", !isReuse, "%s", problem.Summary)
 	}
 	return "no key or invitation gives more than the person behind it holds, and no work runs for an owner who has lost the right to it"
 }

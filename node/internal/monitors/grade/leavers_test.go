@@ -8,6 +8,7 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/internal/monitors/grade"
 	"holdfast/node/internal/security/hostgroups"
 	"holdfast/node/nodetest"
@@ -65,12 +66,26 @@ func TestGradeFindsWhatOutlivesItsOwnersRights(t *testing.T) {
 	must(c.Admin.Cancel(ctx, task.ID))
 	expect(client.CheckPassed)
 
+	must(c.Admin.CreateUser(ctx, client.UserRequest{Name: "lee", Role: "submitter", Password: "correct horse battery staple"}))
+	must(c.Admin.UpdateUser(ctx, "lee", client.UserUpdate{HostAccount: &client.HostAccount{Name: "lee", UID: 4001, GID: 4001, Home: "/home/lee"}}))
+	lee, _ := c.host.UserOf("user:lee")
+	lee.HostSuspension = "its user ID has passed on"
+	must(c.host.Propose(ctx, "", fsm.CmdPutUser, fsm.PutUser{User: lee, IfRevision: lee.Revision}))
+	await := func(status string) {
+		t.Helper()
+		nodetest.Eventually(t, func() error { // the status keeps the servers' reports for a moment
+			if got := run("leavers", grade.Weakness{}); got.Status != status {
+				return errors.New(got.Evidence)
+			}
+			return nil
+		})
+	}
+	await(client.CheckFailed)
+	expect(client.CheckFailed, "(user:lee) are suspended")
+	must(c.Admin.UpdateUser(ctx, "lee", client.UserUpdate{RemoveHostAccount: true}))
+	await(client.CheckPassed)
+
 	c.host.Outcomes.Report(hostgroups.Stale, "user:ada in group 4100", errors.New("not a member"))
-	nodetest.Eventually(t, func() error { // the status keeps the servers' reports for a moment
-		if got := run("leavers", grade.Weakness{}); got.Status != client.CheckFailed {
-			return errors.New(got.Evidence)
-		}
-		return nil
-	})
+	await(client.CheckFailed)
 	expect(client.CheckFailed, "user:ada in group 4100")
 }

@@ -35,27 +35,28 @@ func ask(ctx context.Context, program string, args ...string) (string, error) {
 	return "", fmt.Errorf("%s: %w", program, err)
 }
 
-// loginName returns the host's name for a user ID. Of several, it prefers the bound one.
-func loginName(ctx context.Context, bound string, uid uint32) (string, error) {
+// holderOf returns the host's name and home for a user ID. Of several names, it prefers the bound one.
+func holderOf(ctx context.Context, bound string, uid uint32) (holder, error) {
 	for _, key := range []string{bound, fmt.Sprint(uid)} {
 		entry, err := ask(ctx, "getent", "passwd", "--", key)
 		if err != nil && !errors.Is(err, errUnknown) {
-			return "", err
+			return holder{}, err
 		}
-		if fields := strings.Split(entry, ":"); len(fields) > 2 && fields[2] == fmt.Sprint(uid) {
-			return fields[0], nil
+		if fields := strings.Split(entry, ":"); len(fields) > 5 && fields[2] == fmt.Sprint(uid) {
+			// The record is JSON, which would not return other bytes as they were.
+			return holder{Name: strings.ToValidUTF8(fields[0], "?"), Home: strings.ToValidUTF8(fields[5], "?")}, nil
 		}
 	}
-	return "", errUnknown
+	return holder{}, errUnknown
 }
 
 // groupsOf returns the groups that a login on this host would get.
 func groupsOf(ctx context.Context, bound string, uid uint32) (map[uint32]bool, error) {
-	name, err := loginName(ctx, bound, uid)
+	account, err := holderOf(ctx, bound, uid)
 	if err != nil {
 		return nil, err
 	}
-	list, err := ask(ctx, "id", "-G", "--", name)
+	list, err := ask(ctx, "id", "-G", "--", account.Name)
 	if err != nil {
 		return nil, err
 	}

@@ -6,5 +6,10 @@
 //
 // Each attempt also gets the names of the host's users and groups, from a list that the node keeps.
 //
-// At most one lookup is in flight for an account, and one for that list. The locks are leaves, and are not held during one.
+// A node also records the name and home that its host first gives a bound user ID, in its data directory. If both change,
+// the ID counts as reused until an admin repeats the binding. With sandbox.account_check_groups the node then refuses the
+// binding's attempts, and a server suspends it for all nodes. A worker's finding affects no other node, since it may lie.
+// A second goroutine makes those records for all bindings.
+//
+// Attempts share their lookups for an account, and one is in flight for that list. The locks are leaves, and are not held during one.
 package hostgroups

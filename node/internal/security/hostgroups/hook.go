@@ -3,9 +3,11 @@ package hostgroups
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/singleflight"
 
@@ -35,6 +37,10 @@ type Service struct {
 	lookups singleflight.Group
 	names   nameCache
 
+	holders holders
+	reuse   reuseWatch
+	refused atomic.Bool // an attempt was, perhaps for a binding that reuse lacks
+
 	mu      sync.Mutex
 	watched map[string]*binding // by principal
 }
@@ -42,6 +48,11 @@ type Service struct {
 // Feature gives access to a node's Service.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	s := &Service{host: h, watched: map[string]*binding{}}
+	s.holders.path = filepath.Join(h.DataDir, holdersFile)
+	if !h.WorkerOnly() {
+		h.RPC.Handle(MethodBindings, s.serveBindings)
+	}
+	h.Every(watchEvery, "record the holders of bound user IDs", s.watchHolders)
 	if h.OffersAccounts {
 		h.Every(watchEvery, "compare host groups", s.compare)
 	}

@@ -18,6 +18,15 @@ const relistAfter = 10 * time.Minute
 // localFiles change when the host's own accounts do.
 var localFiles = [2]string{"/etc/passwd", "/etc/group"}
 
+func localChangeTimes() (changedAt [2]time.Time) {
+	for i, name := range localFiles {
+		if info, err := os.Stat(name); err == nil {
+			changedAt[i] = info.ModTime()
+		}
+	}
+	return changedAt
+}
+
 // nameCache has the users and groups that the host lists. The zero value is ready.
 type nameCache struct {
 	mu        sync.Mutex
@@ -52,12 +61,7 @@ func (c *nameCache) addTo(ctx context.Context, account *sandbox.HostAccount, now
 // refresh starts a listing if one is due, and returns a channel that is closed when the names can be used.
 // Attempts wait only for the first listing and for a local change, since a directory service may hang.
 func (c *nameCache) refresh(ctx context.Context, now time.Time) <-chan struct{} {
-	var changedAt [2]time.Time
-	for i, name := range localFiles {
-		if info, err := os.Stat(name); err == nil {
-			changedAt[i] = info.ModTime()
-		}
-	}
+	changedAt := localChangeTimes()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	usable := c.listing != nil && changedAt == c.changedAt

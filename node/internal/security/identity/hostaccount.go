@@ -27,6 +27,7 @@ func (s *Service) applyHostAccount(ctx context.Context, c *pipeline.Caller, a *a
 	if req.HostAccount == nil {
 		if req.RemoveHostAccount {
 			a.HostAccount, a.ExtraHostGroups = nil, nil
+			a.HostBoundAt, a.HostSuspension = 0, ""
 		}
 		return nil
 	}
@@ -42,6 +43,9 @@ func (s *Service) applyHostAccount(ctx context.Context, c *pipeline.Caller, a *a
 	}
 	if s.host.State.RequireLevel(fsm.ExtraGroupsLevel, "").Code == fsm.OK {
 		a.ExtraHostGroups = hostgroups.NotGiven(ctx, a.HostAccount)
+	}
+	if s.host.State.RequireLevel(fsm.ReusedUIDLevel, "").Code == fsm.OK {
+		a.HostBoundAt, a.HostSuspension = max(s.now(), a.HostBoundAt+1), ""
 	}
 	if len(a.HostAccount.Groups) > fsm.MaxHostGroups {
 		return s.host.State.RequireLevel(fsm.ManyGroupsLevel, "a host account with more than 32 groups").Err()

@@ -11,6 +11,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/security/hostgroups"
 	"holdfast/sandbox"
 )
 
@@ -36,6 +37,8 @@ type accountVerdict struct {
 	// The names of all bound accounts, which a host may not know or not list.
 	OtherUsers  []otherUser     `cbor:"3,keyasint,omitempty"`
 	OtherGroups []fsm.HostGroup `cbor:"4,keyasint,omitempty"`
+
+	Binding *hostgroups.Binding `cbor:"5,keyasint,omitempty"`
 }
 
 type otherUser struct {
@@ -90,6 +93,7 @@ var askAccount = attempt.DefineMethod("host-account", func(_ context.Context, h 
 		return verdict, nil
 	}
 	verdict.addBoundNames(h.State.View())
+	verdict.Binding = hostgroups.BindingOf(h, task.Owner)
 	return verdict, nil
 })
 
@@ -105,6 +109,9 @@ var AccountHook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) err
 	}
 	if verdict.Refusal != "" {
 		return &attempt.Outage{WaitReason: accountWaitReason(verdict.Refusal)}
+	}
+	if err := hostgroups.ConfirmHolder(ctx, a, verdict.Binding); err != nil {
+		return err
 	}
 	account := &sandbox.HostAccount{Name: as.Account.Name, UID: as.Account.UID, Home: as.Account.Home}
 	for _, g := range append([]fsm.HostGroup{as.Account.Group}, verdict.Groups...) {

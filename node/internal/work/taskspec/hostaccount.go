@@ -56,6 +56,9 @@ func (s *Admitter) admitHostAccount(c *pipeline.Caller, spec *fsm.Spec, prefix s
 	if account == nil {
 		return accountDenied(prefix, whyNoAccount(c.Principal))
 	}
+	if why := s.Host.WhySuspended(c.Principal); why != "" {
+		return accountDenied(prefix, why)
+	}
 	spec.RunAs = &fsm.RunAs{Principal: c.Principal, Account: *account, Hide: as.Hide}
 	return nil
 }

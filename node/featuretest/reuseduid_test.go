@@ -1,0 +1,98 @@
+package featuretest
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"holdfast/chaos/suite"
+	"holdfast/client"
+	"holdfast/client/atomicfile"
+	"holdfast/node"
+	"holdfast/node/nodetest"
+)
+
+// useHostAccount makes the host know only user ID 4001, under the name and home that the result is given.
+func useHostAccount(t *testing.T) (give func(name, home string)) {
+	dir := t.TempDir()
+	getent := `[ "$1 $2" = "passwd --" ] && awk -F: -v key="$3" '$1 == key || $3 == key' ` + dir + `/passwd | grep . || exit 2`
+	secretOK(t, os.WriteFile(dir+"/getent", []byte("#!/bin/sh\n"+getent), 0o755))
+	secretOK(t, os.WriteFile(dir+"/id", []byte("#!/bin/sh\necho 4001"), 0o755))
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	return func(name, home string) {
+		secretOK(t, atomicfile.WriteFile(dir+"/passwd", []byte(name+":x:4001:4001::"+home+":/bin/sh\n")))
+	}
+}
+
+// guards P7
+func TestReusedUIDIsRefused(t *testing.T) {
+	suite.Mark(t, suite.Cluster)
+	ctx, give := t.Context(), useHostAccount(t)
+	give("ada", "/home/ada")
+	var file atomic.Pointer[node.Config]
+	server := nodetest.Start(t, 1, func(c *node.Config) {
+		c.Sandbox.AccountUIDs, c.Sandbox.AccountGIDs = []string{"4001"}, []string{"4001"}
+		c.Reread = func() (node.Config, error) { return *file.Load(), nil }
+		file.Store(new(*c))
+	})[0]
+	lab := &accountLab{loginNode: loginOn(t, server)}
+	lab.ada, _ = lab.user(t, "ada", "submitter")
+	account := client.HostAccount{Name: "alias", UID: 4001, GID: 4001, Home: "/data/alias"}
+	lab.bind(t, account)
+	worker := nodetest.StartWorker(t, server, func(c *node.Config) {
+		c.Sandbox.AccountUIDs, c.Sandbox.AccountGIDs, c.Sandbox.AccountCheckGroups = []string{"4001"}, []string{"4001"}, true
+	})
+	onWorker, onServer := nodetest.OnWorkers(), []client.Constraint{{Key: "worker-only", Op: "not_exists"}}
+	spec := func(on []client.Constraint) client.TaskSpec {
+		return client.TaskSpec{Command: []string{"id", "-u"}, HostAccount: true, Constraints: on}
+	}
+	submit := func(on []client.Constraint) string { return accessMust(lab.ada.Submit(ctx, spec(on)))(t).ID }
+	awaitRecord := func(n *nodetest.Node, text string) {
+		t.Helper()
+		nodetest.Eventually(t, func() error {
+			if record, _ := os.ReadFile(n.Config.Data + "/uid-holders.json"); !strings.Contains(string(record), text) {
+				return errors.New("the node has recorded " + string(record))
+			}
+			return nil
+		})
+	}
+	awaitRecord(worker, "/home/ada") // before any task
+	for _, entry := range [][2]string{{"lovelace", "/home/ada"}, {"ada", "/moved/ada"}} {
+		give(entry[0], entry[1])
+		lab.wantOutput(t, submit(onWorker), "4001\n")
+	}
+
+	give("eve", "/home/eve")
+	refused := submit(onWorker)
+	lab.awaitReason(t, refused, client.WaitOwner, `has passed from "ada" (home "/home/ada") to "eve"`)
+	awaitCause(t, server, "host_uid_reused", `to "eve"`)
+	lab.wantOutput(t, submit(onServer), "4001\n") // a worker's finding suspends nothing
+	lab.bind(t, account)
+	lab.wantOutput(t, refused, "4001\n")
+	awaitRecord(server, `"first":{"name":"eve"`)
+
+	give("mallory", "/home/mallory")
+	checking := *file.Load()
+	checking.Sandbox.AccountCheckGroups = true
+	file.Store(&checking)
+	accessMust(server.Reload(ctx))(t)
+	suspended := submit(onServer)
+	awaitCause(t, server, "host_account_suspended", `to "mallory"`)
+	give("eve", "/home/eve")
+	lab.awaitReason(t, suspended, client.WaitOwner, "is suspended")
+	loginWant(t, client.CodeGrantDenied, loginErr(lab.ada.Submit(ctx, spec(onWorker))))
+	lab.bind(t, account)
+	lab.wantOutput(t, suspended, "4001\n")
+	nodetest.Eventually(t, func() error {
+		named := func(p client.ClusterProblem) bool {
+			return p.Code == "host_uid_reused" || p.Code == "host_account_suspended"
+		}
+		if slices.ContainsFunc(accessMust(lab.Admin.Cluster(ctx))(t).Problems, named) {
+			return errors.New("the status still names the binding")
+		}
+		return nil
+	})
+}

@@ -1,0 +1,133 @@
+package hostgroups
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"holdfast/client/atomicfile"
+)
+
+// holdersFile is in the data directory.
+const holdersFile = "uid-holders.json"
+
+// holder is the person to whom a host gives a user ID.
+type holder struct {
+	Name string `json:"name"`
+	Home string `json:"home"`
+}
+
+// holding is what this node's host has said about the user ID of one Binding.
+type holding struct {
+	First holder `json:"first"`
+	// Successor differs from First in both name and home. It stays, whatever the host says later.
+	Successor holder `json:"successor,omitzero"`
+
+	addedAt time.Time // zero if it is from an earlier start
+}
+
+// finding says why the user ID seems to have been reused, or is "".
+func (h holding) finding(uid uint32) string {
+	if h.Successor == (holder{}) {
+		return ""
+	}
+	return fmt.Sprintf("user ID %d has passed from %.64q (home %.80q) to %.64q (home %.80q)", uid, h.First.Name, h.First.Home, h.Successor.Name, h.Successor.Home)
+}
+
+// holders is a node's record, by Binding.key.
+type holders struct {
+	path string
+
+	mu      sync.Mutex
+	records map[string]holding // nil until the file has been read
+	unsaved bool
+}
+
+// load fails for as long as the file is damaged, since a new record would accept every reused ID. The caller holds mu.
+func (hs *holders) load() error {
+	if hs.records != nil {
+		return nil
+	}
+	records := map[string]holding{}
+	text, err := os.ReadFile(hs.path)
+	if err == nil {
+		err = json.Unmarshal(text, &records)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read %s: %w; check that no bound user ID has been reused, and delete that file", hs.path, err)
+	}
+	hs.records = map[string]holding{}
+	maps.Copy(hs.records, records)
+	return nil
+}
+
+// observe records what the host says now, and returns the finding about the binding.
+func (hs *holders) observe(b Binding, current holder, now time.Time) (string, error) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	if err := hs.load(); err != nil {
+		return "", err
+	}
+	record, known := hs.records[b.key()]
+	isAnother := current.Name != record.First.Name && current.Home != record.First.Home
+	switch {
+	case !known:
+		record = holding{First: current, addedAt: now}
+	case isAnother && record.finding(b.UID) == "":
+		record.Successor = current
+	default:
+		return record.finding(b.UID), nil
+	}
+	hs.records[b.key()] = record
+	hs.unsaved = true
+	return record.finding(b.UID), nil
+}
+
+// finding returns what observe has found before.
+func (hs *holders) finding(b Binding) (string, error) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	err := hs.load()
+	return hs.records[b.key()].finding(b.UID), err
+}
+
+// retain forgets the records of bindings that had ended at the time of a list.
+func (hs *holders) retain(bindings []Binding, listedAt time.Time) error {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	if err := hs.load(); err != nil {
+		return err
+	}
+	listed := map[string]bool{}
+	for _, b := range bindings {
+		listed[b.key()] = true
+	}
+	for _, key := range slices.Collect(maps.Keys(hs.records)) {
+		if !listed[key] && hs.records[key].addedAt.Before(listedAt) {
+			delete(hs.records, key)
+			hs.unsaved = true
+		}
+	}
+	return nil
+}
+
+// save writes the changes. After a failure they count in memory, and the next call tries again.
+func (hs *holders) save() error {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	if !hs.unsaved {
+		return nil
+	}
+	text, err := json.Marshal(hs.records)
+	if err == nil {
+		err = atomicfile.WriteFile(hs.path, text)
+	}
+	hs.unsaved = err != nil
+	return err
+}

@@ -1,0 +1,116 @@
+package hostgroups
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/fsm"
+	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/framework/statetest"
+	"holdfast/node/internal/security/keyring"
+)
+
+var (
+	ada, eve   = holder{"ada", "/home/ada"}, holder{"eve", "/home/eve"}
+	adaBinding = Binding{Principal: "user:ada", Name: "ada", UID: 4001, BoundAt: 1}
+)
+
+func wantFinding(t *testing.T, hs *holders, b Binding, current holder, want bool) {
+	t.Helper()
+	if finding, err := hs.observe(b, current, time.Unix(10, 0)); err != nil || (finding != "") != want {
+		t.Fatalf("for %v, the finding is %q: %v", current, finding, err)
+	}
+}
+
+func TestUIDIsReusedOnceNameAndHomeHaveChanged(t *testing.T) {
+	hs := &holders{path: t.TempDir() + "/" + holdersFile}
+	for _, same := range []holder{ada, {"lovelace", ada.Home}, {ada.Name, "/moved/ada"}} {
+		wantFinding(t, hs, adaBinding, same, false)
+	}
+	for _, current := range []holder{eve, ada} { // the finding outlasts the host's next change
+		if err := hs.save(); err != nil {
+			t.Fatal(err)
+		}
+		hs = &holders{path: hs.path} // a restart
+		wantFinding(t, hs, adaBinding, current, true)
+	}
+	repeated := adaBinding
+	repeated.BoundAt++
+	wantFinding(t, hs, repeated, eve, false)
+
+	if err := hs.retain([]Binding{adaBinding}, time.Unix(9, 0)); err != nil || len(hs.records) != 2 {
+		t.Errorf("a list from before the repetition leaves %v: %v", hs.records, err)
+	}
+	if err := hs.retain([]Binding{repeated}, time.Unix(11, 0)); err != nil || len(hs.records) != 1 {
+		t.Errorf("a later list leaves %v: %v", hs.records, err)
+	}
+}
+
+func TestRecordOutlastsAFailedWriteAndADamagedFileAcceptsNobody(t *testing.T) {
+	dir := t.TempDir() + "/missing"
+	hs := &holders{path: dir + "/" + holdersFile}
+	wantFinding(t, hs, adaBinding, ada, false)
+	if hs.save() == nil {
+		t.Fatal("the record was saved without its directory")
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil || hs.save() != nil {
+		t.Fatal("the record was not saved later", err)
+	}
+	wantFinding(t, &holders{path: hs.path}, adaBinding, eve, true)
+
+	if err := os.Truncate(hs.path, 9); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := (&holders{path: hs.path}).observe(adaBinding, eve, time.Now()); err == nil || !strings.Contains(err.Error(), "delete that file") {
+		t.Errorf("with a damaged file: %v", err)
+	}
+}
+
+func TestOnlyACheckingServerSuspends(t *testing.T) {
+	for _, c := range []struct {
+		level            uint32
+		checks, disabled bool
+		problem          string
+		suspended        bool
+	}{
+		{fsm.ReusedUIDLevel, true, false, Suspended.Code, true},
+		{fsm.ReusedUIDLevel, true, true, "", true},
+		{fsm.ReusedUIDLevel, false, false, Reused.Code, false},
+		{fsm.ReusedUIDLevel - 1, true, false, "", false},
+	} {
+		state, key := statetest.NewAt(t, c.level), keyring.NewKey()
+		state.Must(fsm.CmdRotateKey, key)
+		account := &fsm.HostAccount{Name: "ada", UID: 4001, Group: fsm.HostGroup{ID: 4001}}
+		user := fsm.User{Name: "ada", Revision: "1", Credentials: fsm.Sealed{KeyID: key.ID}, HostAccount: account, Disabled: c.disabled}
+		state.Must(fsm.CmdPutUser, fsm.PutUser{User: user})
+		h := state.Host()
+		h.OffersAccounts = !c.checks
+		h.SetOffer(feature.Offer{CheckAccountGroups: c.checks})
+		s := &Service{host: h, holders: holders{path: h.DataDir + "/" + holdersFile}}
+		for _, script := range []string{"echo ada:x:4001:4001::/home/ada:", "exit 2", "echo eve:x:4001:4001::/home/eve:", "exit 2"} {
+			useGetent(t, script)
+			state.Time = state.Time.Add(recheckAfter)
+			if err := s.watchHolders(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		problem := ""
+		for _, f := range h.Outcomes.Failures() {
+			problem += f.Code
+		}
+		why := h.WhyUnbound(&fsm.RunAs{Principal: "user:ada", Account: *account})
+		if problem != c.problem || (why != "") != c.suspended {
+			t.Errorf("%+v: the status has %q, and work waits because %q", c, problem, why)
+		}
+	}
+}
+
+func useGetent(t *testing.T, script string) {
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/getent", []byte("#!/bin/sh\n"+script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+}
