@@ -102,6 +102,7 @@ func (m *machine) afterTerminal(t *task) {
 	}
 	m.workspaceTaskFinished(t)
 	m.settleCommand(t)
+	m.forgetHiddenDirs(WorkHiddenDirs{Task: t.id})
 }
 
 // afterReport runs when a reported attempt's task has finished or is queued again.
@@ -171,6 +172,7 @@ func (m *machine) onRestore(own, backup View) error {
 		return err
 	}
 	restoreWorkspaces(m, own)
+	m.dropHiddenDirsWithoutWork()
 	for _, fix := range restoreHooks {
 		if err := fix(m, own, backup); err != nil {
 			return err

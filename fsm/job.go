@@ -124,7 +124,12 @@ var (
 		if r := tx.checkParent(c.Parent); r.Code != OK {
 			return r
 		}
-		return tx.submitJobReusing(Job{Owner: tx.Principal(), Plan: c.Plan, RequestHash: c.RequestHash}, c.Reuse)
+		hidden := tx.inheritedHiddenDirs(c.Parent)
+		r := tx.submitJobReusing(Job{Owner: tx.Principal(), Plan: c.Plan, RequestHash: c.RequestHash}, c.Reuse)
+		if r.Code == OK && len(hidden) > 0 {
+			HiddenDirs.Put(tx, WorkHiddenDirs{Job: JobID(r.First), Dirs: hidden})
+		}
+		return r
 	})
 	CmdCancelJob = defineJobCommand(141, "cancel_job", func(tx *Tx, j Job) Result {
 		return tx.cancelJob(j, "cancelled by "+tx.Principal())
@@ -340,6 +345,7 @@ func (m *machine) forgetJob(j Job) {
 		jobPages.Delete(m, page.key())
 	}
 	Jobs.Delete(m, j.ID.Key())
+	m.forgetHiddenDirs(WorkHiddenDirs{Job: j.ID})
 	ledger, _ := jobLedgers.Get(m, jobLedgerKey)
 	jobLedgers.Put(m, jobLedger{ledger.Last, ledger.Cost - j.Plan.cost()})
 }

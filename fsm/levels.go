@@ -338,3 +338,6 @@ const NodeNamespacesLevel = 13
 
 // ReusedUIDLevel is the feature level of User.HostBoundAt and User.HostSuspension.
 const ReusedUIDLevel = 13
+
+// HiddenDirsLevel is the feature level of HiddenDirs.
+const HiddenDirsLevel = 13

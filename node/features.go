@@ -122,6 +122,7 @@ var attemptHooks = []attempt.Hook{
 	owners.AccountHook,                // replaces an image's HOME
 	hostgroups.Hook,                   // takes groups from that account
 	hostmounts.SubmountHook,           // and names the file systems that it must not touch
+	owners.HiddenHook,                 // then records its hidden directories
 	volumes.Hook,                      // finishes after the outputs, which decide on success
 	workdir.Hook(workcopy.ShareInput), // the working directory, with the inputs
 	workspace.TaskHook,                // likewise, for a task that starts from a save

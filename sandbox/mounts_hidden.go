@@ -3,6 +3,7 @@ package sandbox
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,33 +17,37 @@ import (
 // maxCovers keeps the descriptors of a request within one message.
 const maxCovers = 32
 
-// hiddenDir is one of HostAccount.Hidden that exists.
+// hiddenDir is one of HostAccount.Hidden or Tracked that exists.
 type hiddenDir struct {
-	name, real string // as given, and without links
+	name, real string // as given, and where it is, without links
 	location   mounttable.Location
+	resolved   bool // the account has reached it by its name
+	tracked    bool // an earlier attempt may have tampered with the path, so it must be covered
 }
 
-// findHidden resolves the account's hidden directories, and refuses a grant inside one.
+// findHidden resolves the paths of the account's hidden directories.
 func (t *accountTree) findHidden(grants []Mount) error {
 	a := t.account
 	for _, name := range a.Hidden {
-		real := name // if its links cannot be followed
-		if !t.isOmitted(name, grants) {
-			resolved, err := a.resolve(name)
-			// A home that is not mounted may hang or fail without stopping the task.
-			isNear := func(m Mount) bool {
-				return linux.Within(name, m.Source) || linux.Within(m.Source, name) || linux.Within(m.Source, a.Home)
-			}
+		dir := hiddenDir{name: name, real: name} // if its links cannot be followed
+		if !a.isOmitted(name, grants) {
+			real, err := a.resolve(name)
 			if err == nil {
-				real = resolved
-			} else if slices.ContainsFunc(grants, isNear) {
+				dir.real, dir.resolved = real, true
+			} else if a.isNear(name, grants) {
 				return err
 			}
 		}
-		if real != "" {
-			t.hidden = append(t.hidden, hiddenDir{name, real, t.host.Locate(real)})
+		if dir.real != "" {
+			dir.location = t.host.Locate(dir.real)
+			t.hidden = append(t.hidden, dir)
 		}
 	}
+	return nil
+}
+
+// refuseHiddenGrants refuses a grant inside a hidden directory.
+func (t *accountTree) refuseHiddenGrants(grants []Mount) error {
 	for i, m := range grants {
 		if name := t.hiding(m.Source); name != "" {
 			return invalid(fmt.Sprintf("Mounts[%d].Source", i), "%s is hidden from tasks, since it may hold your sign-in", name)
@@ -51,9 +56,16 @@ func (t *accountTree) findHidden(grants []Mount) error {
 	return nil
 }
 
+// isNear reports whether a grant may show a host path. A home that is not mounted may hang or fail without stopping the task.
+func (a *HostAccount) isNear(name string, grants []Mount) bool {
+	return slices.ContainsFunc(grants, func(m Mount) bool {
+		return linux.Within(name, m.Source) || linux.Within(m.Source, name) || linux.Within(m.Source, a.Home)
+	})
+}
+
 // isOmitted reports whether a host path is on an unresponsive file system that holds no grant.
-func (t *accountTree) isOmitted(name string, grants []Mount) bool {
-	return slices.ContainsFunc(t.account.Unresponsive, func(point string) bool {
+func (a *HostAccount) isOmitted(name string, grants []Mount) bool {
+	return slices.ContainsFunc(a.Unresponsive, func(point string) bool {
 		return linux.Within(name, point) && !slices.ContainsFunc(grants, func(m Mount) bool { return linux.Within(m.Source, point) })
 	})
 }
@@ -94,32 +106,38 @@ func (a *HostAccount) resolve(dir string) (string, error) {
 
 func isUnreachable(err error) bool { return blamesPath(err) || errors.Is(err, unix.ELOOP) }
 
-// hiddenTargets returns where the mounts would show a hidden directory, in ascending order.
-func (t *accountTree) hiddenTargets() (targets []string) {
+// hiddenTargets returns where the mounts would show a hidden directory. It prefers a tracked one.
+func (t *accountTree) hiddenTargets() map[string]hiddenDir {
+	targets := map[string]hiddenDir{}
 	for _, m := range t.mounts {
 		if m.source == "" {
 			continue
 		}
 		for _, dir := range t.hidden {
 			rest, inside := dir.location.Within(t.host.Locate(m.source))
-			if inside && t.showing(m.Target+rest).file == m.file {
-				targets = append(targets, m.Target+rest)
+			target := m.Target + rest
+			if inside && t.showing(target).file == m.file && !targets[target].tracked {
+				targets[target] = dir
 			}
 		}
 	}
-	slices.Sort(targets)
 	return targets
 }
 
 // addCovers puts a placeholder over each of hiddenTargets, after all other mounts.
 func (t *accountTree) addCovers() error {
 	var covered []string
-	for _, target := range t.hiddenTargets() {
+	targets := t.hiddenTargets()
+	for _, target := range slices.Sorted(maps.Keys(targets)) {
 		if linux.WithinAny(target, covered) {
 			continue
 		}
-		err := t.findDirectory(target)
+		dir, err := targets[target], t.findDirectory(target)
 		switch {
+		case dir.tracked && isUnreachable(err):
+			return cannotHide(dir.name, err)
+		case dir.tracked && !isUsableTarget(target):
+			return cannotHide(dir.name, errors.New("its path is too long, has a control character, or is not UTF-8"))
 		case isUnreachable(err):
 			continue
 		case err != nil:

@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
 
@@ -46,6 +47,7 @@ type accountTree struct {
 	hidden  []hiddenDir
 	mounts  []openedMount
 	omitted []string // for the warning
+	unfound string   // likewise: a tracked directory that the node may not look for
 }
 
 func (t *accountTree) complete(grants []Mount) (err error) {
@@ -59,6 +61,12 @@ func (t *accountTree) complete(grants []Mount) (err error) {
 		if err := t.addSubmounts(grants, i); err != nil {
 			return err
 		}
+	}
+	if err := t.findTracked(); err != nil { // it may be on a submount
+		return err
+	}
+	if err := t.refuseHiddenGrants(grants); err != nil {
+		return err
 	}
 	slices.SortStableFunc(t.mounts, func(a, b openedMount) int { return cmp.Compare(len(a.Target), len(b.Target)) })
 	if err := t.makeMountPoints(); err != nil {
@@ -98,7 +106,7 @@ func (t *accountTree) addSubmount(m Mount, fsType string) (descend bool, _ error
 	switch {
 	case errors.Is(err, unix.EACCES), errors.Is(err, unix.ENOENT):
 		return false, nil // the account does not reach it on the host either
-	case cleanAbsolute("", m.Target) != nil || strings.ToValidUTF8(m.Target, "") != m.Target:
+	case !isUsableTarget(m.Target):
 		t.omit(m, "its name cannot be used")
 		return false, nil
 	case !isDir && !errors.Is(err, unix.ENOTDIR):
@@ -122,6 +130,10 @@ func (t *accountTree) addSubmount(m Mount, fsType string) (descend bool, _ error
 		return false, nil
 	}
 	return descend, t.addPlaceholder(m.Target)
+}
+
+func isUsableTarget(target string) bool {
+	return cleanAbsolute("", target) == nil && utf8.ValidString(target)
 }
 
 // openSubmount adds a submount, or says why it cannot be granted. An error is the node's own.
@@ -235,6 +247,14 @@ func (t *accountTree) omit(m Mount, why string) {
 }
 
 func (t *accountTree) warning() string {
+	text := t.omissions()
+	if t.unfound != "" {
+		text += fmt.Sprintf("; the directory that was hidden at %.80q has moved or gone, and the node lacks CAP_DAC_READ_SEARCH to look for it", t.unfound)
+	}
+	return strings.TrimPrefix(text, "; ")
+}
+
+func (t *accountTree) omissions() string {
 	if len(t.omitted) == 0 {
 		return ""
 	}

@@ -21,6 +21,8 @@ type HostAccount struct {
 	Home   string
 	// Hidden are host directories that every mount shows as empty. They may have links in them.
 	Hidden []string
+	// Tracked are hidden too, wherever they are now. See HiddenHandles.
+	Tracked []DirHandle
 	// Unresponsive are mount points of the host that are known to hang. One that lies
 	// below a mount is left out without being touched.
 	Unresponsive []string
@@ -28,6 +30,13 @@ type HostAccount struct {
 	// The first name of an ID counts. IDs outside the ranges are left out, and so is the end of a very long list.
 	OtherUsers  []NamedUser
 	OtherGroups []Group
+}
+
+// DirHandle identifies a directory by its file handle, which outlasts a rename.
+type DirHandle struct {
+	Name  string // the path at which it was found
+	Type  int32
+	Bytes []byte
 }
 
 // Group is a group of a HostAccount.

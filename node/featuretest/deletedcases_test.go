@@ -67,6 +67,7 @@ var tableCases = map[string]storeCase{
 	"workspace_header_rules": {without: "its rows go with their workspace; see TestE2BRulesAddHeaders"},
 	"task_commands":          {without: "its rows go with their tasks; see TestCommandRecordGoesWithItsTask"},
 	"process_results":        {without: "its rows go with their workspace; see TestProcessResultsOutlastRestartsButNotTheirWorkspace"},
+	"hidden_dirs":            {without: "its rows go with their job or task; see TestHiddenDirsPassToChildrenAndLaterAttempts"},
 	"lingering_attempts":     {without: "its rows last only while an attempt may run, and have no names"},
 	"held_units":             whileRunning,
 	"failing_units":          {without: "it needs devices; see TestFailingUnitsGoWithTheirNamespace"},

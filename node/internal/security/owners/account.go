@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 
@@ -14,9 +13,6 @@ import (
 	"holdfast/node/internal/security/hostgroups"
 	"holdfast/sandbox"
 )
-
-// signInDir is where the CLI keeps profiles and sessions, below a home.
-const signInDir = ".config/holdfast"
 
 // lacksAccount says why an owner's work may not run as a host account, or returns "".
 func (r *Rights) lacksAccount(owner, namespace string, as *fsm.RunAs) string {
@@ -39,6 +35,7 @@ type accountVerdict struct {
 	OtherGroups []fsm.HostGroup `cbor:"4,keyasint,omitempty"`
 
 	Binding *hostgroups.Binding `cbor:"5,keyasint,omitempty"`
+	Hidden  []fsm.HiddenDir     `cbor:"6,keyasint,omitempty"` // see recordedHidden
 }
 
 type otherUser struct {
@@ -94,6 +91,7 @@ var askAccount = attempt.DefineMethod("host-account", func(_ context.Context, h 
 	}
 	verdict.addBoundNames(h.State.View())
 	verdict.Binding = hostgroups.BindingOf(h, task.Owner)
+	verdict.Hidden = recordedHidden(h, task)
 	return verdict, nil
 })
 
@@ -123,7 +121,8 @@ var AccountHook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) err
 	for _, g := range verdict.OtherGroups {
 		account.OtherGroups = append(account.OtherGroups, sandbox.Group(g))
 	}
-	account.Hidden = append([]string{path.Join(account.Home, signInDir)}, as.Hide...)
+	account.Hidden = hiddenPaths(as)
+	account.Tracked = handlesOf(verdict.Hidden)
 	a.Sandbox.Account = account
 	for _, variable := range [][2]string{{"HOME", account.Home}, {"USER", account.Name}, {"LOGNAME", account.Name}} {
 		given := slices.ContainsFunc(a.Spec.Env, func(entry string) bool { return strings.HasPrefix(entry, variable[0]+"=") })
