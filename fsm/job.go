@@ -344,6 +344,7 @@ func (m *machine) forgetJob(j Job) {
 	for page := range jobPages.Scan(m, sortableKey(uint64(j.ID)), "") {
 		jobPages.Delete(m, page.key())
 	}
+	m.forgetSrunSteps(&j)
 	Jobs.Delete(m, j.ID.Key())
 	m.forgetHiddenDirs(WorkHiddenDirs{Job: j.ID})
 	ledger, _ := jobLedgers.Get(m, jobLedgerKey)

@@ -328,7 +328,7 @@ func (m *machine) reopenStep(j *Job, step int, positions []int) {
 				if t.Outputs == OutputsTemporary {
 					m.deleteOutputs(j.Plan.Namespace, t.ID)
 				}
-				page.Tasks[i] = JobTask{Restarts: m.restartsAfter(&j.Plan.Steps[step], t)}
+				page.Tasks[i] = JobTask{Restarts: m.restartsAfter(&j.Plan.Steps[step], t), Sruns: t.Sruns.forNextTask()}
 			}
 		}
 		jobPages.Put(m, page)

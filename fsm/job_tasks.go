@@ -21,6 +21,9 @@ type JobTask struct {
 
 	// Restarts counts the runs of the element's earlier tasks, in a step with StartRules.OrderOnly.
 	Restarts int64 `cbor:"520,keyasint,omitempty"`
+
+	// Sruns is of the task's latest attempt that has started a step with srun; from StrictSlurmLevel.
+	Sruns *SrunSummary `cbor:"521,keyasint,omitempty"`
 }
 
 // jobPage holds the tasks at the positions from Number*jobPageSize.
@@ -115,8 +118,12 @@ func (m *machine) recordJobTasks(step StepRef, positions []int, t JobTask) {
 			for len(page.Tasks) <= i {
 				page.Tasks = append(page.Tasks, JobTask{})
 			}
-			t.Restarts = page.Tasks[i].Restarts
+			before := page.Tasks[i]
 			page.Tasks[i] = t
+			page.Tasks[i].Restarts = before.Restarts
+			if t.Sruns == nil && (t.ID == before.ID || before.ID == 0) {
+				page.Tasks[i].Sruns = before.Sruns
+			}
 			if !t.skipped() {
 				t.ID++
 			}

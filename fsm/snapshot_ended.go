@@ -97,6 +97,7 @@ func (p *progress) takeJob(j Job) {
 	}
 	Jobs.Put(p.m, j)
 	copyRows(p.m, p.own, jobPages, sortableKey(uint64(j.ID)))
+	p.m.copySrunSteps(p.own, &j)
 	if !j.State.Terminal() {
 		activeJobs.Put(p.m, activeJob{j.Plan.Namespace, j.ID, j.Plan.cost(), j.Schedule})
 	}

@@ -188,7 +188,7 @@ func (j *Job) label() string { return strings.TrimSpace(j.ID.String() + " " + j.
 // bookkeeping names the tables that only follow others.
 var bookkeeping = []string{
 	"blob_keys", "job_ledger", "job_tasks", "ledger", "unfinished jobs", "policy_history", "settings_history", "token_usage", "tried_nodes", "worker_attempts",
-	"past_users", "task_commands",
+	"past_users", "srun_step_totals", "srun_steps", "task_commands",
 }
 
 func (p *restorePreview) compareTable(section uint8, own, merged View) {

@@ -66,6 +66,8 @@ var tableCases = map[string]storeCase{
 	"lifecycle_events":   whileRunning, "memory_images": onlyGVisor, "memory_volumes": onlyGVisor,
 	"workspace_header_rules": {without: "its rows go with their workspace; see TestE2BRulesAddHeaders"},
 	"task_commands":          {without: "its rows go with their tasks; see TestCommandRecordGoesWithItsTask"},
+	"srun_steps":             {without: "its rows go with their job; see TestSrunStepsFollowTheLatestRun"},
+	"srun_step_totals":       {without: "its row goes with the last of srun_steps; see TestSrunStepsFollowTheLatestRun"},
 	"process_results":        {without: "its rows go with their workspace; see TestProcessResultsOutlastRestartsButNotTheirWorkspace"},
 	"hidden_dirs":            {without: "its rows go with their job or task; see TestHiddenDirsPassToChildrenAndLaterAttempts"},
 	"lingering_attempts":     {without: "its rows last only while an attempt may run, and have no names"},
