@@ -18,6 +18,7 @@ type JobRecord struct {
 	Started   []TaskRecord `json:"started,omitempty" doc:"The tasks of the other indexes"`
 
 	QueuedFor *WaitReason `json:"queued_for,omitempty" doc:"Set if its queued tasks wait for a quota, or because of a scheduled drain"`
+	LastIndex *int64      `json:"last_index,omitempty" doc:"Of an array in a strict partition: the highest index that was not cancelled before it started"`
 }
 
 // TaskRecord is the latest attempt of an element.
@@ -38,6 +39,8 @@ type TaskRecord struct {
 	Message      string `json:"message,omitempty" doc:"Its result's message, such as the limits that it reached"`
 	LimitReached bool   `json:"limit_reached,omitempty" doc:"It ran out of memory, space or processes, even if it succeeded"`
 	Restarts     int64  `json:"restarts,omitempty" doc:"With order_only, the runs of the element's earlier tasks"`
+
+	Sruns *SrunRecord `json:"sruns,omitempty" doc:"In a strict partition, the steps that srun has started"`
 }
 
 // JobRecordList is one page of records, newest job first.
@@ -53,6 +56,7 @@ type JobRecordFilter struct {
 	Mine       bool      // only the caller's
 	Since      time.Time // leaves out the jobs that finished earlier
 	Unfinished bool      // only the jobs and elements that are queued, running or stopping
+	SrunSteps  bool      // adds SrunRecord.Steps
 }
 
 // JobRecords yields the records of the namespace's jobs of one step.
@@ -62,6 +66,9 @@ func (c *Client) JobRecords(ctx context.Context, f JobRecordFilter, opts ...Call
 		q["id"] = f.IDs
 		q.Set("mine", strconv.FormatBool(f.Mine))
 		q.Set("unfinished", strconv.FormatBool(f.Unfinished))
+		if f.SrunSteps {
+			q.Set("srun_steps", "true")
+		}
 		if f.Label != "" {
 			q.Set("label", f.Label)
 		}

@@ -28,11 +28,12 @@ type listRecordsInput struct {
 	Mine       bool      `query:"mine" doc:"Only the caller's jobs"`
 	Since      time.Time `query:"since" doc:"Leave out the jobs that finished before this time"`
 	Unfinished bool      `query:"unfinished" doc:"Only jobs and elements that are queued, running or stopping"`
+	SrunSteps  bool      `query:"srun_steps" doc:"Also list the steps that srun has started in the jobs of strict partitions"`
 	Cursor     string    `query:"cursor" maxLength:"40" doc:"Cursor from the previous page"`
 }
 
 func (s *Routes) listRecords(ctx context.Context, c *core.Call, in *listRecordsInput) (*core.Reply[client.JobRecordList], error) {
-	query := manager.RecordQuery{Label: in.Label, Mine: in.Mine, Since: in.Since, Unfinished: in.Unfinished, Cursor: in.Cursor}
+	query := manager.RecordQuery{Label: in.Label, Mine: in.Mine, Since: in.Since, Unfinished: in.Unfinished, SrunSteps: in.SrunSteps, Cursor: in.Cursor}
 	for _, text := range in.IDs {
 		id, err := fsm.ParseJobID(text)
 		if err != nil {

@@ -39,6 +39,7 @@ type RecordQuery struct {
 	Mine       bool
 	Since      time.Time
 	Unfinished bool
+	SrunSteps  bool
 	Cursor     string // JOB.POSITION of the first element
 }
 
@@ -95,6 +96,11 @@ func (m *Manager) Records(ctx context.Context, c *pipeline.Caller, q RecordQuery
 		}
 		if spec.Slurm != nil && !spec.RunsOnce() {
 			record.Spec.RetryExitCodes = []int{formerRequeueCode}
+		}
+		if spec.StrictSlurm && record.Steps[0].Array {
+			if record.LastIndex, err = page.lastIndex(ctx, &j); err != nil {
+				return list, err
+			}
 		}
 		next, err := page.addElements(ctx, &j, from, &record)
 		if err != nil {
@@ -197,6 +203,7 @@ func (p *recordPage) addElements(ctx context.Context, j *fsm.Job, from int, reco
 			return 0, err
 		case started:
 			task.Index, task.Stopping = index, stopping
+			task.Sruns = p.srunRecord(j, position, t, &task)
 			record.Started = append(record.Started, task)
 			p.bytes += taskRecordBytes + len(task.Message)
 		case ended:
