@@ -52,31 +52,43 @@ func (t *Task) Namespace() string { return fsm.NamespaceName(t.Shape.Namespace) 
 
 // IsCurrent reports whether the attempt still runs, or is stopping.
 func (t *Task) IsCurrent(state *fsm.State) bool {
-	return runningOn(state, string(t.Node), Ref{t.ID, t.Attempt}, true) != nil
+	return runningOn(state, string(t.Node), Ref{t.ID, t.Attempt}, whileStopping) != nil
 }
 
-func runningOn(state *fsm.State, node string, ref Ref, orStopping bool) *fsm.TaskView {
+// lifetime says until when an attempt may call a method.
+type lifetime int
+
+const (
+	whileRunning lifetime = iota
+	whileStopping
+	whileLatest
+)
+
+func runningOn(state *fsm.State, node string, ref Ref, until lifetime) *fsm.TaskView {
 	v, ok := state.Task(ref.Task)
-	if !ok || v.State != fsm.Running && !(orStopping && state.Stopping(ref.Task)) || v.Attempt != ref.Attempt || string(v.Node) != node {
+	if !ok || v.Attempt != ref.Attempt || string(v.Node) != node {
 		return nil
 	}
-	return v
+	if v.State == fsm.Running || until == whileLatest || until == whileStopping && state.Stopping(ref.Task) {
+		return v
+	}
+	return nil
 }
 
 // Authorize returns the task if peer currently runs the attempt, and an
 // *rpc.Error otherwise. Streaming methods call it themselves.
 func Authorize(ctx context.Context, h *feature.Host, peer string, ref Ref) (*Task, error) {
-	return authorize(ctx, h, peer, ref, false)
+	return authorize(ctx, h, peer, ref, whileRunning)
 }
 
-func authorize(ctx context.Context, h *feature.Host, peer string, ref Ref, orStopping bool) (*Task, error) {
-	view := runningOn(h.State, peer, ref, orStopping)
+func authorize(ctx context.Context, h *feature.Host, peer string, ref Ref, until lifetime) (*Task, error) {
+	view := runningOn(h.State, peer, ref, until)
 	// A follower may be cut off, and must not vouch for a peer from old state.
 	if view == nil || peer != h.NodeID && h.LeaderID() != h.NodeID {
 		if err := h.Barrier(ctx); err != nil {
 			return nil, rpc.Errorf(rpc.CodeUnavailable, "%v", err)
 		}
-		if view = runningOn(h.State, peer, ref, orStopping); view == nil {
+		if view = runningOn(h.State, peer, ref, until); view == nil {
 			return nil, rpc.Errorf(rpc.CodeForbidden, "node %s is not running attempt %d of task %s", peer, ref.Attempt, ref.Task)
 		}
 	}
@@ -85,7 +97,7 @@ func authorize(ctx context.Context, h *feature.Host, peer string, ref Ref, orSto
 
 // Sibling returns the task of an attempt that runs on the same node and in the same step as t, or nil.
 func (t *Task) Sibling(state *fsm.State, ref Ref) *fsm.TaskView {
-	view := runningOn(state, string(t.Node), ref, false)
+	view := runningOn(state, string(t.Node), ref, whileRunning)
 	if view == nil || view.Shape.Step != t.Shape.Step || view.Shape.Namespace != t.Shape.Namespace {
 		return nil
 	}
@@ -110,7 +122,7 @@ type Method[Req, Resp any] struct {
 	name     string
 	handle   Handler[Req, Resp]
 	bulk     time.Duration
-	stopping bool
+	until    lifetime
 	onLeader bool
 }
 
@@ -132,7 +144,14 @@ func (m *Method[Req, Resp]) Bulk(timeout time.Duration) *Method[Req, Resp] {
 // WhileStopping also allows the call from a cancelled attempt that has yet to report
 // its end. Call it where the method is defined.
 func (m *Method[Req, Resp]) WhileStopping() *Method[Req, Resp] {
-	m.stopping = true
+	m.until = whileStopping
+	return m
+}
+
+// AfterEnd also allows the call from an attempt that has ended, until its task has
+// another. It is for a method that only records something. Call it where the method is defined.
+func (m *Method[Req, Resp]) AfterEnd() *Method[Req, Resp] {
+	m.until = whileLatest
 	return m
 }
 
@@ -167,7 +186,7 @@ func DefineMethod[Req, Resp any](name string, handle Handler[Req, Resp]) *Method
 }
 
 func (m *Method[Req, Resp]) serve(ctx context.Context, h *feature.Host, peer string, req request[Req]) (resp Resp, err error) {
-	task, err := authorize(ctx, h, peer, req.Ref, m.stopping)
+	task, err := authorize(ctx, h, peer, req.Ref, m.until)
 	if err != nil {
 		return resp, err
 	}
@@ -257,7 +276,7 @@ func (m *Method[Req, Resp]) Try(ctx context.Context, a *Attempt, bytes int64, bo
 	h := a.Host
 	leader := h.LeaderID()
 	switch {
-	case h.State != nil && (leader == h.NodeID || !m.onLeader && runningOn(h.State, h.NodeID, req.Ref, m.stopping) != nil):
+	case h.State != nil && (leader == h.NodeID || !m.onLeader && runningOn(h.State, h.NodeID, req.Ref, m.until) != nil):
 		resp, err = m.serve(ctx, h, h.NodeID, req)
 	case leader == "":
 		err = errors.New("no leader is known")
