@@ -19,6 +19,9 @@ func runLocally(name string, args []string, env environ) (handled bool, err erro
 		}
 		return true, stop("cancel")
 	}
+	if name == "scancel" {
+		return cancelOwnSteps(args, env)
+	}
 	if name == "salloc" {
 		return true, refuse("salloc is not available inside a job: use srun or sbatch")
 	}

@@ -23,6 +23,7 @@ const (
 
 // srunStub waits for a step's turn, in less memory than a Go process needs. The supervisor reads its
 // arguments and variables in /proc. With -p, the shell ignores the user's functions and BASH_ENV.
+// It prints the lines that come before its grant, which begins with an empty one.
 const srunStub = `#!/bin/bash -p
 unset TMOUT
 ` + liftAddressLimit + `[[ "$1 $2" != "--mpi list" ]] || set -- --mpi=list
@@ -33,7 +34,8 @@ case $1 in -V | --version | -h | --help | --mpi=list)
 esac
 turn=` + turnPrefix + `$$
 [[ -p $turn ]] || /usr/bin/mkfifo -m 600 $turn
-[[ -p $turn ]] && exec {fd}<>$turn && echo "step $$" >` + controlPipe + ` && read -ru $fd || fd=none
+[[ -p $turn ]] && exec {fd}<>$turn && echo "step $$" >` + controlPipe + ` &&
+  while read -ru $fd && [[ $REPLY ]]; do echo "$REPLY" >&2 || :; done || fd=none
 if [[ -n $cramped ]]; then
   unset plan
   plan=$(stand_in ` + Program + ` plan $$ $fd $lifted "$@") && exec {fd}>&- && eval "$plan"

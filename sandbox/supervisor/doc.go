@@ -7,7 +7,7 @@
 // net, regexp, path/filepath, os/exec or a library that does.
 //
 // The supervisor is the task's command. It reads its Payload from standard input, and then talks to
-// its node in lines: see NoteRequeue and RecordPrefix. It starts the script, passes on signals, and gives the steps of
+// its node in lines: see NoteRequeue, NoteStep and RecordPrefix. It starts the script, passes on signals, and gives the steps of
 // srun their turns. The job's other processes write their requests to a named pipe, which works
 // in a full directory. One goroutine owns the supervisor's state, and the others send it functions.
 //

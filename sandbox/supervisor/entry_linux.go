@@ -52,6 +52,8 @@ func runProgram(name string, args []string) error {
 		exit("srun", runStep(args[0], args[1:]))
 	case name == "signal" && len(args) == 2:
 		return signalFromOutside(args[0], args[1])
+	case name == "signal-step" && len(args) == 2:
+		return signalStep(args[0], number(args[1]))
 	case name == "plan" && len(args) > 2:
 		exit("srun", planStep(number(args[0]), args[1], args[2], args[3:]))
 	case name == "requeue":

@@ -62,19 +62,22 @@ func findProgram(name, search string) string {
 }
 
 // awaitChild returns its exit code as a shell does.
-func awaitChild(pid int) int {
-	for {
-		var status syscall.WaitStatus
-		switch _, err := syscall.Wait4(pid, &status, 0, nil); {
-		case errors.Is(err, syscall.EINTR):
-		case err != nil:
-			return 1
-		case status.Signaled():
-			return 128 + int(status.Signal())
-		default:
-			return status.ExitStatus()
-		}
+func awaitChild(pid int) int { return codeOf(awaitEnd(pid)) }
+
+// awaitEnd takes a child that cannot be waited for to have exited with 1.
+func awaitEnd(pid int) syscall.WaitStatus {
+	state, err := awaitState(pid)
+	if err != nil {
+		return 1 << 8
 	}
+	return state
+}
+
+func codeOf(state syscall.WaitStatus) int {
+	if state.Signaled() {
+		return 128 + int(state.Signal())
+	}
+	return state.ExitStatus()
 }
 
 // watchProcess returns a function that waits, without a thread, until any process has ended. It need not have been reaped.

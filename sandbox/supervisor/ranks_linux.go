@@ -26,10 +26,19 @@ func (s *step) fitTasks(env environ) error {
 	}
 	switch {
 	case s.tasks*s.cpus > total && !s.given.has("overcommit"):
-		return fmt.Errorf("the job has %d CPU(s), and the step asks for %d tasks with %d each: ask sbatch for them with --ntasks", total, s.tasks, s.cpus)
+		return reject("the job has %d CPU(s), and the step asks for %d tasks with %d each: ask sbatch for them with --ntasks", total, s.tasks, s.cpus)
 	case s.given.has("pty"):
 		return fmt.Errorf("--pty is for one task, and the step has %d: add --ntasks=1", s.tasks)
 	}
+	return s.bindGPUs(env)
+}
+
+// bindGPUs divides the visible GPUs among several tasks.
+func (s *step) bindGPUs(env environ) error {
+	if s.tasks == 1 {
+		return nil
+	}
+	s.gpus = nil
 	for rank := range s.tasks {
 		gpus, err := s.gpusOf(rank, env)
 		if err != nil {
@@ -62,7 +71,7 @@ func (s *step) gpusOf(rank int, env environ) (string, error) {
 		return "", fmt.Errorf("--gpu-bind=%s: want none, closest, per_task:N, single:N or map_gpu:LIST", binding)
 	}
 	if first+count > len(all) {
-		return "", fmt.Errorf("the job has %d GPU(s), which leaves too few for task %d: ask sbatch for more, or share them with --gpu-bind=none", len(all), rank)
+		return "", reject("the job has %d GPU(s), which leaves too few for task %d: ask sbatch for more, or share them with --gpu-bind=none", len(all), rank)
 	}
 	return strings.Join(all[first:first+count], ","), nil
 }
@@ -102,6 +111,9 @@ func (s *step) rankEnviron(rank int, step environ) environ {
 	env["PMI_SIZE"] = strconv.Itoa(s.tasks)
 	env.set(withoutPMIx, adviceOnMpirun)
 	if s.gpus[rank] != "" {
+		if s.strict && env["SLURM_STEP_GPUS"] == env["CUDA_VISIBLE_DEVICES"] {
+			env["SLURM_STEP_GPUS"] = s.gpus[rank]
+		}
 		env["CUDA_VISIBLE_DEVICES"] = s.gpus[rank]
 	}
 	return env

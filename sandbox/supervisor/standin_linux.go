@@ -95,7 +95,7 @@ func planStep(stub int, descriptor, limit string, words []string) error {
 	if err != nil {
 		return err
 	}
-	if s.stays {
+	if s.stays || s.strict {
 		return refuse("cannot copy the output of tasks under a 'ulimit -v' below %s: write 'ulimit -Sv', which also limits them", leastAddressKiB)
 	}
 	commands := s.streams(env).redirections(env)

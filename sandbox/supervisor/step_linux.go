@@ -25,7 +25,11 @@ func runStep(descriptor string, words []string) error {
 	if err != nil {
 		return err
 	}
-	return s.run(env)
+	err = s.run(env)
+	if s.strict {
+		s.reportEnd(err)
+	}
+	return err
 }
 
 // readStep returns a step and the variables of its task. It closes the pipe that has the grant.
@@ -39,12 +43,21 @@ func readStep(pipe *os.File, words []string) (*step, environ, error) {
 	if err := cmp.Or(err, settingsErr, pidsErr, nodeErr, defaultsErr); err != nil {
 		return nil, nil, refusal{err}
 	}
-	s, err := parseStep(withInputs(words, caller, settings.Strict), caller, settings.Devices)
+	s, err := settings.parseStep(words, caller, defaults)
+	if err == nil && s.strict {
+		err = s.bindGPUs(caller) // to those that it has been given
+	}
+	if _, rejected := errors.AsType[rejection](err); rejected && settings.Strict {
+		return nil, nil, fmt.Errorf("%s %s: %w", "Unable to create step for job", defaults["SLURM_JOB_ID"], err)
+	}
 	if err != nil {
 		return nil, nil, refusal{err}
 	}
 	dir := s.given["chdir"]
 	if _, err := os.Stat(dir + "/"); err != nil {
+		if s.strict {
+			s.reportEnd(err)
+		}
 		return nil, nil, refuse("%s is not a directory", dir)
 	}
 	if s.given.has("time") {
@@ -61,7 +74,7 @@ func readStep(pipe *os.File, words []string) (*step, environ, error) {
 		}
 	}
 	s.grace = settings.Grace
-	s.stays = s.tasks > 1 || settings.SlurmRules && !s.given.has("pty") && !isTerminal(os.Stdin)
+	s.stays = s.tasks > 1 || settings.SlurmRules && (s.strict || !s.given.has("pty")) && !isTerminal(os.Stdin)
 	s.callersPath = caller["PATH"]
 	s.submitted = slices.DeleteFunc(slices.Collect(maps.Keys(parseEnviron(node))), defaults.has)
 	return s, s.environ(id, caller, parseEnviron(node)), nil
@@ -111,6 +124,8 @@ func (s *step) run(env environ) error {
 		return err
 	case s.given.has("label"):
 		return runLabelled(s.command, env, files, copies)
+	case s.strict:
+		return s.runInTerminal(env, files)
 	case len(copies) > 0:
 		return runSingle(s.command, env, files, copies)
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -80,6 +79,12 @@ type step struct {
 	overlaps bool // it need not wait for CPUs
 	fillsJob bool // other steps wait for it
 
+	// These are for a strict job.
+	strict      bool
+	uses, holds resources
+	awaitsGPUs  int // how many must be free
+	status      int // the worst wait status of its tasks so far
+
 	prefersPath bool     // to a program in its directory
 	callersPath string   // for a task without PATH
 	submitted   []string // the names of the node's variables that the submitter has replaced
@@ -112,7 +117,7 @@ func parseStep(words []string, env environ, devices map[string]int64) (*step, er
 	cpus := cmp.Or(own, env["SLURM_CPUS_PER_TASK"], "1")
 	s := &step{given: given, command: command, tasks: number(tasks), cpus: number(cpus), ownCPUs: own != ""}
 	if s.cpus < 1 || s.cpus > number(env["SLURM_CPUS_ON_NODE"]) {
-		return nil, fmt.Errorf("the job has %s CPU(s), and the step asks for %s", env["SLURM_CPUS_ON_NODE"], cpus)
+		return nil, reject("the job has %s CPU(s), and the step asks for %s", env["SLURM_CPUS_ON_NODE"], cpus)
 	}
 	if s.tasks > 1 {
 		if err := s.fitTasks(env); err != nil {
@@ -125,22 +130,15 @@ func parseStep(words []string, env environ, devices map[string]int64) (*step, er
 	return s, s.requireDevices(devices)
 }
 
-// requireDevices reads lists of NAME[:MODEL][:COUNT].
+// requireDevices checks each option by itself, since they may all describe the same GPUs.
 func (s *step) requireDevices(devices map[string]int64) error {
-	list := s.given["gres"]
-	for _, option := range []string{"gpus", "gpus-per-node", "gpus-per-task"} {
-		if s.given.has(option) {
-			list += strings.ReplaceAll(","+s.given[option], ",", ",gpu:")
-		}
-	}
-	for entry := range strings.SplitSeq(strings.ToLower(list), ",") {
-		parts := strings.Split(strings.TrimPrefix(strings.TrimPrefix(entry, "gres:"), "gres/"), ":")
-		count, err := strconv.ParseInt(parts[len(parts)-1], 10, 64)
-		if errors.Is(err, strconv.ErrSyntax) {
-			count = 1
-		}
-		if name := parts[0]; entry != "" && name != "none" && count > devices[name] {
-			return fmt.Errorf("the step asks for %s:%d, and the job has %d: ask sbatch for them too, with --gres", name, count, devices[name])
+	for _, list := range []string{s.given["gres"], gpuList(s.given["gpus"]), gpuList(s.given["gpus-per-node"]), gpuList(s.given["gpus-per-task"])} {
+		for entry := range strings.SplitSeq(list, ",") {
+			for name, count := range deviceCounts(entry) {
+				if count > devices[name] {
+					return reject("the step asks for %s:%d, and the job has %d: ask sbatch for them too, with --gres", name, count, devices[name])
+				}
+			}
 		}
 	}
 	return nil

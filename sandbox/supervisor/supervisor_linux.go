@@ -33,9 +33,9 @@ type supervisor struct {
 
 	script  int // its process and group; 0 in an interactive job
 	steps   stepQueue
-	relayed map[int]int  // process groups that get SIGTERM through their srun, and its process
-	sruns   map[int]bool // the processes of the steps that wait or run
-	apart   map[int]int  // those that have left their process group to their task, and its process
+	relayed map[int]int   // process groups that get SIGTERM through their srun, and its process
+	sruns   map[int]*turn // the processes of the steps that wait or run
+	apart   map[int]int   // those that have left their process group to their task, and its process
 	session session
 	warning warning
 
@@ -47,9 +47,8 @@ type supervisor struct {
 }
 
 func supervise() (err error) {
-	s := &supervisor{env: jobEnviron(), log: os.Stderr, events: make(chan func()), relayed: map[int]int{}, sruns: map[int]bool{}}
+	s := &supervisor{env: jobEnviron(), log: os.Stderr, events: make(chan func()), relayed: map[int]int{}, sruns: map[int]*turn{}}
 	s.apart = map[int]int{}
-	s.steps.free = number(s.env["SLURM_CPUS_ON_NODE"])
 	terms := make(chan os.Signal, 1)
 	signal.Notify(terms, syscall.SIGTERM)
 	input := bufio.NewReader(os.Stdin)
@@ -57,6 +56,7 @@ func supervise() (err error) {
 		return fmt.Errorf("read the job's script: %w", err)
 	}
 	s.node = readNodeLines(input)
+	s.steps = stepQueue{total: s.resources(s.env), strict: s.Strict}
 	if err := s.start(); err != nil {
 		s.report("%v", err)
 		return exitCode(1)
@@ -166,11 +166,25 @@ func (s *supervisor) serve(verb, argument string) {
 	switch verb {
 	case "step":
 		s.addStep(number(argument))
+	case "ended":
+		srun, status, _ := strings.Cut(argument, " ")
+		if t := s.sruns[number(srun)]; t != nil {
+			s.stepEnded(t, number(status))
+		}
+	case "gone":
+		if t := s.sruns[number(argument)]; t != nil {
+			s.endStep(t)
+		}
+	case "signal":
+		s.serveSignal(argument)
 	case "standin":
 		s.startStandIn(number(argument))
 	case "relay":
 		task, srun, _ := strings.Cut(argument, " ")
 		s.relayed[number(task)] = number(srun)
+		if t := s.sruns[number(srun)]; t != nil {
+			t.launched++
+		}
 	case "apart":
 		task, srun, _ := strings.Cut(argument, " ")
 		s.addApart(number(srun), number(task))

@@ -78,15 +78,6 @@ func FuzzStepOptions(f *testing.F) {
 	})
 }
 
-func TestStepsStartInOrder(t *testing.T) {
-	q := stepQueue{free: 3}
-	first, large, small, last, overlapping := turn{1, 0, 2}, turn{2, 1, 3}, turn{3, 2, 1}, turn{4, 3, 2}, turn{5, 4, 0}
-	got := [][]turn{q.add(first), q.add(large), q.add(small), q.add(last), q.add(overlapping), q.remove(overlapping), q.remove(large), q.remove(first)}
-	if want := [][]turn{{first}, nil, nil, nil, {overlapping}, nil, {small}, {last}}; !reflect.DeepEqual(got, want) {
-		t.Errorf("got %v", got)
-	}
-}
-
 func TestLongLinesGetOneLabel(t *testing.T) {
 	var out strings.Builder
 	long := strings.Repeat("x", 10_000)

@@ -33,7 +33,7 @@ func (s *supervisor) dropRelayed(task int) {
 // addApart is for an srun that has called leaveGroup. It may have ended since.
 func (s *supervisor) addApart(srun, task int) {
 	s.apart[srun] = task
-	if !s.sruns[srun] {
+	if s.sruns[srun] == nil {
 		s.endTasks(srun)
 	}
 }

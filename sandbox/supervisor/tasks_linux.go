@@ -101,9 +101,12 @@ func (g *taskGroup) launch(rank int, env environ, files [3]*os.File) error {
 	g.groups[rank] = -pid
 	announceTask(pid)
 	go func() {
-		code := awaitChild(pid)
+		state := awaitEnd(pid)
 		_ = tell("relayed", pid)
-		g.events <- func() { g.taskEnded(rank, code) }
+		g.events <- func() {
+			g.status = max(g.status, statusOf(state))
+			g.taskEnded(rank, codeOf(state))
+		}
 	}()
 	return nil
 }

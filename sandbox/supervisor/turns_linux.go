@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -19,46 +18,6 @@ const leftoverDelay = 100 * time.Millisecond
 
 // leftoverPause separates the rounds in which a step's remaining processes are killed, since they may fork meanwhile.
 const leftoverPause = time.Second
-
-// turn is a step that waits or runs.
-type turn struct {
-	pid    int // of its srun
-	number int
-	cpus   int // 0 if it need not wait
-}
-
-// stepQueue starts steps in order, each once the job has CPUs for it.
-type stepQueue struct {
-	free    int // CPUs
-	next    int // the number of the next step
-	waiting []turn
-}
-
-// add and remove return the steps that can start.
-func (q *stepQueue) add(t turn) []turn {
-	if t.cpus == 0 {
-		return []turn{t}
-	}
-	q.waiting = append(q.waiting, t)
-	return q.due()
-}
-
-func (q *stepQueue) remove(t turn) []turn {
-	if at := slices.Index(q.waiting, t); at >= 0 {
-		q.waiting = slices.Delete(q.waiting, at, at+1)
-	} else {
-		q.free += t.cpus
-	}
-	return q.due()
-}
-
-func (q *stepQueue) due() (turns []turn) {
-	for len(q.waiting) > 0 && q.waiting[0].cpus <= q.free {
-		q.free -= q.waiting[0].cpus
-		turns, q.waiting = append(turns, q.waiting[0]), q.waiting[1:]
-	}
-	return turns
-}
 
 // addStep takes the process of a srunStub.
 func (s *supervisor) addStep(pid int) {
@@ -75,18 +34,25 @@ func (s *supervisor) addStep(pid int) {
 		s.dropStep(pid, err)
 		return
 	}
-	t := turn{pid: pid, number: s.steps.next}
-	s.steps.next++
-	s.sruns[pid] = true
-	// A step that is invalid starts at once, and reports that itself.
-	caller := parseEnviron(variables)
-	if step, err := parseStep(withInputs(words[stubWords:], caller, s.Strict), caller, s.Devices); err == nil && !step.overlaps {
-		t.cpus = min(step.tasks*step.cpus, number(s.env["SLURM_CPUS_ON_NODE"]))
+	t, caller := &turn{pid: pid}, parseEnviron(variables)
+	s.sruns[pid] = t
+	switch step, err := s.parseStep(words[stubWords:], caller, s.env); {
+	case err != nil: // it starts at once, and reports that itself
+	case s.Strict:
+		t.describe(step, caller)
+	case !step.overlaps:
+		t.holds.cpus = min(step.tasks*step.cpus, s.steps.total.cpus)
+		t.named = step.named(caller, s.env, s.steps.total)
 	}
-	s.grant(s.steps.add(t))
+	due := s.steps.add(t)
+	if len(due) == 0 && s.Strict && !t.quiet {
+		t.toldWait = true
+		respond(pid, "srun: Job "+s.env["SLURM_JOB_ID"]+" step creation temporarily disabled, retrying (Requested nodes are busy)")
+	}
+	s.grant(due)
 	go func() {
 		await()
-		s.events <- func() { s.endStep(t) }
+		s.queueRequest("gone " + strconv.Itoa(pid)) // behind what srun has said about its end
 	}()
 }
 
@@ -108,12 +74,25 @@ func (s *supervisor) dropStep(pid int, err error) {
 }
 
 // grant wakes each stub with an empty line. What follows is for readGrant.
-func (s *supervisor) grant(turns []turn) {
+func (s *supervisor) grant(turns []*turn) {
 	for _, t := range turns {
+		if t.isRecorded() {
+			t.oomKills = memoryKills()
+			t.tellNode()
+		}
+		for _, warning := range s.steps.clashes(t) {
+			s.warn(warning)
+		}
+		if t.toldWait {
+			respond(t.pid, "srun: Step created for job "+s.env["SLURM_JOB_ID"])
+		}
 		variables, err := procList(t.pid, "environ")
 		if err != nil {
 			s.dropStep(t.pid, err)
 			continue
+		}
+		if t.isRecorded() {
+			variables = append(variables, t.variables(s.env)...)
 		}
 		name := turnPrefix + strconv.Itoa(t.pid)
 		pipe, err := os.OpenFile(name, os.O_WRONLY|syscall.O_NONBLOCK, 0)
@@ -141,12 +120,12 @@ func readGrant(pipe io.Reader) (step int, env environ, err error) {
 	return step, parseEnviron(strings.Split(string(text), "\x00")), err
 }
 
-func (s *supervisor) endStep(t turn) {
+func (s *supervisor) endStep(t *turn) {
 	defer collectGarbage()
 	delete(s.sruns, t.pid)
 	s.after(leftoverDelay, func() { s.clearStep(t.number) })
 	s.endTasks(t.pid)
-	s.grant(s.steps.remove(t))
+	s.stepEnded(t, int(syscall.SIGKILL)) // unless its srun has said otherwise
 }
 
 func (s *supervisor) clearStep(step int) {
@@ -157,8 +136,10 @@ func (s *supervisor) clearStep(step int) {
 	}
 }
 
+const stepMarkPrefix = "HOLDFAST_SRUN_"
+
 // stepMark names a variable that all processes of a step inherit.
-func stepMark(step int) string { return "HOLDFAST_SRUN_" + strconv.Itoa(step) }
+func stepMark(step int) string { return stepMarkPrefix + strconv.Itoa(step) }
 
 // killLeftovers ends what a step has left, as Slurm does. While the job stops, they have its grace instead.
 func (s *supervisor) killLeftovers(step int) (killed bool) {

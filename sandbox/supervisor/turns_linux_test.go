@@ -32,7 +32,7 @@ func TestFilterOutlivesItsStepUntilTheDelay(t *testing.T) {
 	must(passByte())
 
 	s := &supervisor{log: os.Stderr, events: make(chan func(), 1)}
-	s.endStep(turn{number: step})
+	s.endStep(&turn{number: step})
 	must(passByte())
 
 	delayed := <-s.events

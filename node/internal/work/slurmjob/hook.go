@@ -2,6 +2,7 @@
 // node's end of the lines that they exchange. See package supervisor.
 //
 // Each attempt has one goroutine, which writes to the supervisor and ends with the attempt.
+// That of a strict job has another, which stores its steps and may outlive it.
 package slurmjob
 
 import (
@@ -103,6 +104,9 @@ func connect(a *attempt.Attempt, payload []byte, record supervisor.Record) error
 		return err
 	}
 	notes := &noteReader{log: a.Streams.Stdout, questions: make(chan string, 1)}
+	if a.Spec.StrictSlurm {
+		notes.step = recordSteps(a)
+	}
 	a.Sandbox.StdinFile, a.Streams.Stdout = input, notes
 	started, closed, gone := make(chan sandbox.Instance, 1), make(chan struct{}), make(chan struct{})
 	go func() {

@@ -3,19 +3,21 @@ package slurmjob
 import (
 	"bytes"
 	"io"
+	"strings"
 	"sync/atomic"
 
 	"holdfast/sandbox/supervisor"
 )
 
 // maxNoteBytes is more than any note has. The job can write whatever it likes.
-const maxNoteBytes = 32
+const maxNoteBytes = 1024
 
 // noteReader takes the supervisor's notes, which run from a NUL to a line break, out of its standard output.
 type noteReader struct {
 	log       io.Writer
 	questions chan string
 	requeue   atomic.Bool
+	step      func(note []byte) // nil unless the job is strict
 
 	note []byte // the start of one
 }
@@ -41,6 +43,9 @@ func (r *noteReader) Write(p []byte) (int, error) {
 }
 
 func (r *noteReader) take(note string) {
+	if text, ok := strings.CutPrefix(note, supervisor.NoteStep); ok && r.step != nil {
+		r.step([]byte(text))
+	}
 	switch note {
 	case supervisor.NoteRequeue, supervisor.NoteCancel:
 		r.requeue.Store(note == supervisor.NoteRequeue)

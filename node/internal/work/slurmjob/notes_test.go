@@ -9,7 +9,7 @@ import (
 )
 
 func TestNotesAreFoundHoweverOutputIsSplit(t *testing.T) {
-	text := "before\n\x00" + strings.Repeat("x", 100) + "\n" + strings.Repeat(supervisor.AskStop+"\n", 3) + supervisor.NoteRequeue + "\nafter\n"
+	text := "before\n\x00" + strings.Repeat("x", maxNoteBytes+1) + "\n" + strings.Repeat(supervisor.AskStop+"\n", 3) + supervisor.NoteRequeue + "\nafter\n"
 	for size := 1; size <= len(text); size++ {
 		var log strings.Builder
 		r := &noteReader{log: &log, questions: make(chan string, 1)}

@@ -1,0 +1,30 @@
+package supervisor
+
+// NoteStep starts a line to the node that has a StepNote in JSON. Only a job of a strict partition writes it.
+const NoteStep = "\x00step "
+
+// MaxStepNameBytes bounds StepNote.Name.
+const MaxStepNameBytes = 64
+
+// StepNote says that a step has started or ended. Each repeats all that is known about it.
+type StepNote struct {
+	Number    uint32 `json:"number"`
+	Name      string `json:"name"`
+	Tasks     uint32 `json:"tasks"`
+	CPUs      uint32 `json:"cpus"`
+	MemoryMiB uint32 `json:"mib,omitempty"`
+	GPUs      uint32 `json:"gpus,omitempty"`
+
+	Ended       bool   `json:"ended,omitempty"`
+	Status      uint16 `json:"status,omitempty"` // an exit code times 256, or the number of a signal
+	OutOfMemory bool   `json:"oom,omitempty"`
+	WithJob     bool   `json:"with_job,omitempty"` // the job was being stopped, so the status is not the step's own doing
+}
+
+// NoSuchStepCode is the exit code of StepSignalCommand if the step does not run.
+const NoSuchStepCode = 3
+
+// StepSignalCommand sends a signal, named without SIG, to one step of a strict job.
+func StepSignalCommand(signal, step string) []string {
+	return []string{Program, "signal-step", signal, step}
+}

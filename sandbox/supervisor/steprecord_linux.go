@@ -1,0 +1,91 @@
+package supervisor
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"path"
+	"strings"
+	"syscall"
+)
+
+// This file has how the start and the end of a strict job's step reach the node.
+
+// statusOf returns a wait status without the mark of a core dump.
+func statusOf(state syscall.WaitStatus) int {
+	if state.Signaled() {
+		return int(state.Signal())
+	}
+	return state.ExitStatus() << 8
+}
+
+// describe gives a turn all that a strict job needs to know about its step.
+func (t *turn) describe(s *step, caller environ) {
+	name := cmp.Or(s.given["job-name"], path.Base(s.command[0]))
+	name = strings.ToValidUTF8(name[:min(len(name), MaxStepNameBytes)], "")
+	t.note = StepNote{Name: name, Tasks: uint32(s.tasks), CPUs: uint32(s.uses.cpus), MemoryMiB: uint32(s.uses.mib), GPUs: uint32(s.uses.gpus)}
+	t.holds, t.awaitsGPUs, t.quiet = s.holds, s.awaitsGPUs, s.given.has("quiet")
+	for variable := range caller {
+		if ancestor, ok := strings.CutPrefix(variable, stepMarkPrefix); ok {
+			t.ancestors = append(t.ancestors, number(ancestor))
+		}
+	}
+}
+
+// isRecorded reports whether a step has started in a strict job.
+func (t *turn) isRecorded() bool { return t.note.Tasks > 0 && t.number != unnumbered }
+
+func (t *turn) tellNode() {
+	t.note.Number = uint32(t.number)
+	text, _ := json.Marshal(t.note) // it has only plain values
+	fmt.Println(NoteStep + string(text))
+}
+
+// stepEnded frees what a step holds. Its srun says that before it exits, so the script's next step need not wait.
+func (s *supervisor) stepEnded(t *turn, status int) {
+	if t.isRecorded() && !t.note.Ended {
+		killed := status == int(syscall.SIGKILL) || status == killedCode<<8
+		t.note.Ended, t.note.Status, t.note.WithJob = true, uint16(status), s.stopping
+		t.note.OutOfMemory = killed && !t.cancelled && memoryKills() > t.oomKills
+		t.tellNode()
+	}
+	s.grant(s.steps.remove(t))
+}
+
+// reportEnd takes the error with which srun is about to exit.
+func (s *step) reportEnd(err error) {
+	status := s.status
+	switch code, silent := errors.AsType[exitCode](err); {
+	case status != 0 || err == nil:
+	case silent:
+		status = int(code) << 8
+	default:
+		status = 1 << 8
+	}
+	_ = tell("ended", fmt.Sprint(os.Getpid(), status)) // it fails only as the job ends
+}
+
+// runInTerminal stays beside a task only to learn how it ends. They share
+// a process group, so that the terminal's signals reach the task directly.
+func (s *step) runInTerminal(env environ, files [3]*os.File) error {
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGINT, syscall.SIGQUIT) // unlike Ignore, this is not inherited
+	signals := make(chan os.Signal, 16)
+	signal.Notify(signals, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM, syscall.SIGTERM)
+	pid, err := startTask(s.command, env, files, false)
+	if err != nil {
+		return err
+	}
+	announceTask(pid)
+	go func() {
+		for received := range signals {
+			signalAll([]int{pid}, received.(syscall.Signal))
+		}
+	}()
+	state := awaitEnd(pid)
+	_ = tell("relayed", pid)
+	s.status = statusOf(state)
+	return exitCode(codeOf(state))
+}

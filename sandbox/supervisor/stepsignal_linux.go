@@ -1,0 +1,123 @@
+package supervisor
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const noSuchStep = exitCode(NoSuchStepCode)
+
+// signalStep has the supervisor signal the tasks of one step of a strict job.
+func signalStep(name string, step int) error {
+	awaitSupervisor()
+	pipeName := turnPrefix + strconv.Itoa(os.Getpid())
+	if err := syscall.Mkfifo(pipeName, 0o600); err != nil && !errors.Is(err, os.ErrExist) {
+		return fmt.Errorf("create %s: %w", pipeName, err)
+	}
+	defer os.Remove(pipeName)
+	pipe, err := os.OpenFile(pipeName, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer pipe.Close()
+	if err := tell("signal", fmt.Sprint(os.Getpid(), step, " "+name)); err != nil {
+		return err
+	}
+	response, err := bufio.NewReader(pipe).ReadString('\n')
+	if err == nil && response != "sent\n" {
+		return noSuchStep
+	}
+	return err
+}
+
+// cancelOwnSteps is scancel, if that names only steps of this strict job.
+func cancelOwnSteps(args []string, env environ) (handled bool, err error) {
+	settings, err := readSettings()
+	if err != nil || !settings.Strict {
+		return false, nil
+	}
+	name, steps := "KILL", []int(nil)
+	for i := 0; i < len(args); i++ {
+		job, step, _ := strings.Cut(args[i], ".")
+		n, err := strconv.ParseUint(step, 10, 31)
+		switch word := args[i]; {
+		case err == nil && env.isThisJob(job):
+			steps = append(steps, int(n))
+		case (word == "-s" || word == "--signal") && i+1 < len(args):
+			i++
+			name = args[i]
+		case strings.HasPrefix(word, "--signal="), strings.HasPrefix(word, "-s"):
+			name = strings.TrimPrefix(strings.TrimPrefix(word, "-s"), "--signal=")
+		default:
+			return false, nil
+		}
+	}
+	name = strings.TrimPrefix(cmp.Or(unix.SignalName(syscall.Signal(number(name))), strings.ToUpper(name)), "SIG")
+	if len(steps) == 0 || unix.SignalNum("SIG"+name) == 0 {
+		return false, nil
+	}
+	var failures []error
+	for _, step := range steps {
+		err := signalStep(name, step)
+		if errors.Is(err, noSuchStep) {
+			err = fmt.Errorf("step %s.%d does not run: Invalid job id specified", env["SLURM_JOB_ID"], step)
+		}
+		failures = append(failures, err)
+	}
+	return true, errors.Join(failures...)
+}
+
+// serveSignal takes the process that waits for the response, a step's number and a signal's name.
+func (s *supervisor) serveSignal(request string) {
+	var caller, step int
+	var name string
+	if _, err := fmt.Sscan(request, &caller, &step, &name); err != nil {
+		return
+	}
+	at := slices.IndexFunc(s.steps.running, func(t *turn) bool { return t.isRecorded() && t.number == step })
+	if at < 0 {
+		respond(caller, "none")
+		return
+	}
+	t := s.steps.running[at]
+	if t.launched < int(t.note.Tasks) { // a later task would miss the signal
+		s.after(remainsPoll, func() { s.serveSignal(request) })
+		return
+	}
+	signal, targets := unix.SignalNum("SIG"+name), processesWith(stepMark(step))
+	for task, srun := range s.relayed {
+		if srun == t.pid && !slices.Contains(targets, task) {
+			targets = append(targets, task)
+		}
+		if srun == t.pid && signal == syscall.SIGKILL {
+			targets = append(targets, -task)
+		}
+	}
+	respond(caller, "sent") // first, since the caller may be part of the step
+	if signal == syscall.SIGKILL {
+		t.cancelled = true
+		s.report("*** STEP %s.%d ON %s CANCELLED AT %s ***", s.env["SLURM_JOB_ID"], step, s.env["HOSTNAME"], time.Now().Format("2006-01-02T15:04:05"))
+	}
+	signalAll(targets, signal)
+}
+
+// respond writes a line to the named pipe on which a process waits, unless that has gone.
+func respond(pid int, line string) {
+	pipe, err := os.OpenFile(turnPrefix+strconv.Itoa(pid), os.O_WRONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return
+	}
+	defer pipe.Close()
+	_ = pipe.SetWriteDeadline(time.Now().Add(remainsPoll)) // it can only be full if the job has filled it
+	fmt.Fprintln(pipe, line)
+}
