@@ -3,8 +3,8 @@ package slurm
 import "slices"
 
 // UnnamedArrays returns the unfinished arrays whose IDs are missing from a list that tells jobs only by %A.
-// In Slurm the last element keeps its array's ID, and scripts wait until that has gone. Here every element has
-// its own, which scripts pass to scancel, and a further row would be counted as a job.
+// In Slurm the last element keeps its array's ID, and scripts wait until that has gone. Without strict, every
+// element has its own, which scripts pass to scancel, and a further row would be counted as a job.
 //
 // own is the caller's array, which does not wait for itself.
 func UnnamedArrays(options Options, rows []Row, own string) (missing []string) {
@@ -22,7 +22,7 @@ func UnnamedArrays(options Options, rows []Row, own string) (missing []string) {
 	for _, row := range rows {
 		id := itoa(row.Number())
 		unfinished := row.end().IsZero() || row.State == Completing
-		if unfinished && !named[id] {
+		if unfinished && !named[id] && !row.Strict() {
 			missing = append(missing, id)
 			named[id] = true
 		}

@@ -57,20 +57,20 @@ func (b *builder) firstNamed(programs ...string) string {
 
 // launch returns the arguments of the job. An interactive one of several tasks passes them to its own srun.
 func (b *builder) launch() []string {
-	if !b.Interactive || b.tasks == 1 && !b.Options.Has("label") {
+	if !b.Interactive || len(b.Arguments) == 0 || b.tasks == 1 && !b.Options.Has("label") && !b.partition.Strict {
 		return b.Arguments
 	}
 	switch o, _ := b.Options.Last("ntasks", "ntasks-per-node", "label"); {
 	case !b.Cluster.Supervised:
 		b.check(o, errOldCluster)
-	case b.Options.Has("pty"):
+	case b.Options.Has("pty") && (b.tasks > 1 || b.Options.Has("label")):
 		b.check(o, errors.New("cannot be combined with --pty: ask for the CPUs with --cpus-per-task, and use srun in that shell"))
 	}
 	words := []string{Dir + "/bin/srun"}
 	if b.partition.Strict {
 		words = append(words, "--chdir=.") // the job has already followed SLURM_WORKING_DIR
 	}
-	for _, flag := range []string{"label", "unbuffered", "kill-on-bad-exit"} {
+	for _, flag := range []string{"label", "unbuffered", "kill-on-bad-exit", "job-name"} {
 		if o, ok := b.Options.Last(flag); ok {
 			words = append(words, Option{Name: flag, Value: o.Value}.String())
 		}

@@ -101,9 +101,18 @@ func (s Selection) has(job, index int64) bool {
 	return s == nil || slices.ContainsFunc(s[job], func(r Ref) bool { return r.has(index) })
 }
 
-// onlyBatch reports whether a selected element is named only as ID.batch. Any other step stands for its job.
-func (s Selection) onlyBatch(job, index int64) bool {
-	return s != nil && !slices.ContainsFunc(s[job], func(r Ref) bool { return r.has(index) && r.Step != "batch" })
+// onlySteps returns the steps of a selected element that are named, or nil if the element itself is.
+func (s Selection) onlySteps(job, index int64) (steps []string) {
+	for _, r := range s[job] {
+		switch {
+		case !r.has(index):
+		case r.Step == "":
+			return nil
+		default:
+			steps = append(steps, r.Step)
+		}
+	}
+	return steps
 }
 
 func (r Ref) has(index int64) bool {

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/units"
+	"holdfast/sandbox/supervisor"
 )
 
 const (
@@ -164,7 +165,7 @@ func (b *builder) chooseCPUs() {
 	if b.Options.Has("exclusive") {
 		b.slurm.Exclusive = true
 		o, _ := b.oneOf(memoryOptions)
-		if mib, err := parseSize(o.Value); err == nil && o.Name == "mem" {
+		if mib, err := supervisor.ParseSize(o.Value); err == nil && o.Name == "mem" {
 			b.requireMemory([]string{"mem"}, mib)
 		}
 		b.cpus = max(b.cpus, b.least(func(n client.PartitionNode) int64 { return n.CPUMillis / 1000 }))
@@ -202,7 +203,7 @@ func (b *builder) chooseMemory() {
 	var mib int64
 	if given {
 		var err error
-		mib, err = parseSize(o.Value)
+		mib, err = supervisor.ParseSize(o.Value)
 		b.check(o, err)
 	} else {
 		o.Name = "mem-per-cpu"
@@ -251,7 +252,7 @@ func (b *builder) chooseDisk() {
 		}
 		return
 	}
-	mib, err := parseSize(o.Value)
+	mib, err := supervisor.ParseSize(o.Value)
 	b.check(o, err)
 	switch {
 	case mib == 0:

@@ -56,9 +56,10 @@ type Row struct {
 	Task    *client.TaskRecord // all zero if it has never started
 	State   string
 
-	folded    bool // it stands for any number of elements
-	isBatch   bool // it is the step that sacct shows below a job
-	onlyBatch bool // sacct shows only that step
+	folded    bool             // it stands for any number of elements
+	isBatch   bool             // it is the step that sacct shows below a job
+	step      *client.SrunStep // set if it is a step of srun
+	onlySteps []string         // nil unless only some steps of the job are selected
 	now       time.Time
 }
 
@@ -86,7 +87,7 @@ func appendJob(rows []Row, parts []client.JobRecord, selection Selection, expand
 	for _, part := range parts {
 		for i := range part.Started {
 			if task := &part.Started[i]; selection.has(id, task.Index) {
-				rows = append(rows, Row{Job: job, Indexes: []int64{task.Index}, Task: task, State: stateOf(task), now: now, onlyBatch: selection.onlyBatch(id, task.Index)})
+				rows = append(rows, Row{Job: job, Indexes: []int64{task.Index}, Task: task, State: stateOf(task), now: now, onlySteps: selection.onlySteps(id, task.Index)})
 			}
 		}
 		for state, text := range map[string]string{Pending: part.Pending, Cancelled: part.Cancelled} {
@@ -247,20 +248,35 @@ func (r *Row) limit() time.Duration {
 	return 0
 }
 
-func (r *Row) cpus() int { return (r.Job.Spec.Resources.CPUMillis + 999) / 1000 }
+func (r *Row) cpus() int {
+	if r.step != nil {
+		return r.step.CPUs
+	}
+	return (r.Job.Spec.Resources.CPUMillis + 999) / 1000
+}
 
 func (r *Row) memory() string { return sizeText(r.Job.Spec.Resources.MemoryBytes / mebibyte) }
 
 func (r *Row) tres() string {
-	gpus := ""
-	if n := r.Job.Spec.Devices["gpu"]; n > 0 {
-		gpus = "gres/gpu=" + itoa(n) + ","
+	billing, gpus, memory := "billing="+itoa(r.cpus())+",", r.Job.Spec.Devices["gpu"], r.memory()
+	if r.isStep() && r.Strict() {
+		billing = ""
 	}
-	return fmt.Sprintf("billing=%d,cpu=%[1]d,%smem=%s,node=1", r.cpus(), gpus, r.memory())
+	if r.step != nil {
+		gpus, memory = int64(r.step.GPUs), sizeText(r.step.MemoryBytes/mebibyte)
+	}
+	gres := ""
+	if gpus > 0 {
+		gres = "gres/gpu=" + itoa(gpus) + ","
+	}
+	return fmt.Sprintf("%scpu=%d,%smem=%s,node=1", billing, r.cpus(), gres, memory)
 }
 
 // ExitCode returns the script's exit code, and the signal that ended it.
 func (r *Row) ExitCode() (code, signal int) {
+	if r.step != nil && r.State != OutOfMemory {
+		return r.step.Exit.Code, r.step.Exit.Signal
+	}
 	switch r.State {
 	case OutOfMemory:
 		return 0, 125 // Slurm's mark for it

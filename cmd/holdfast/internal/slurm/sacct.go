@@ -25,10 +25,10 @@ const (
 	longFormat       = "JobID,JobIDRaw,JobName,Partition,MaxRSS,NTasks,AllocCPUS,Elapsed,State,ExitCode,ReqMem,ReqTRES,AllocTRES"
 )
 
-// ofJob makes a value empty in the row of the batch step.
+// ofJob makes a value empty in the row of a step.
 func ofJob(value func(*Row) string) func(*Row) string {
 	return func(r *Row) string {
-		if r.isBatch {
+		if r.isStep() {
 			return ""
 		}
 		return value(r)
@@ -37,8 +37,8 @@ func ofJob(value func(*Row) string) func(*Row) string {
 
 func withStep(id func(*Row) string) func(*Row) string {
 	return func(r *Row) string {
-		if r.isBatch {
-			return id(r) + ".batch"
+		if r.isStep() {
+			return id(r) + "." + r.stepID()
 		}
 		return id(r)
 	}
@@ -54,7 +54,12 @@ func accountingColumns(unit string) []column[Row] {
 	}
 	cpus := func(r *Row) string { return itoa(r.cpus()) }
 	cpuTime := func(r *Row) time.Duration { return r.elapsed().Truncate(time.Second) * time.Duration(r.cpus()) }
-	submitted := func(r *Row) string { return timeText(r.Job.SubmittedAt, "Unknown") }
+	submitted := func(r *Row) string {
+		if r.isStep() && r.Strict() {
+			return timeText(r.start(), "Unknown")
+		}
+		return timeText(r.Job.SubmittedAt, "Unknown")
+	}
 	right := func(name string, width int, value func(*Row) string) column[Row] {
 		return column[Row]{field: field[Row]{header: name, value: value}, width: width, right: !strings.HasPrefix(name, "JobID")}
 	}
@@ -72,7 +77,7 @@ func accountingColumns(unit string) []column[Row] {
 		right("Comment", 14, ofJob(variable("JOB_COMMENT", ""))),
 		right("CPUTime", 10, func(r *Row) string { return longTime(cpuTime(r)) }),
 		right("CPUTimeRAW", 10, func(r *Row) string { return itoa(int64(cpuTime(r) / time.Second)) }),
-		right("DerivedExitCode", 15, ofJob(constant[Row]("0:0"))),
+		right("DerivedExitCode", 15, ofJob((*Row).derivedExit)),
 		right("Elapsed", 10, func(r *Row) string { return longTime(r.elapsed()) }),
 		right("ElapsedRaw", 10, func(r *Row) string { return itoa(int64(r.elapsed() / time.Second)) }),
 		right("Eligible", 19, submitted),
@@ -81,7 +86,7 @@ func accountingColumns(unit string) []column[Row] {
 		right("GID", 6, ofJob(variable("JOB_GID", ""))),
 		right("JobID", 12, withStep((*Row).ID)),
 		right("JobIDRaw", 12, withStep((*Row).rawID)),
-		right("JobName", 10, func(r *Row) string { return cmp.Or(ofJob((*Row).Name)(r), "batch") }),
+		right("JobName", 10, func(r *Row) string { return cmp.Or(ofJob((*Row).Name)(r), r.stepName()) }),
 		right("MaxRSS", 10, func(r *Row) string {
 			peak := r.Task.Usage.MemoryPeakBytes
 			if !r.isBatch || peak == 0 {
@@ -92,12 +97,7 @@ func accountingColumns(unit string) []column[Row] {
 		right("NCPUS", 10, cpus),
 		right("NNodes", 8, constant[Row]("1")),
 		right("NodeList", 15, func(r *Row) string { return cmp.Or(r.node(), "None assigned") }),
-		right("NTasks", 8, func(r *Row) string {
-			if r.isBatch {
-				return "1"
-			}
-			return ""
-		}),
+		right("NTasks", 8, (*Row).stepTasks),
 		right("Partition", 10, ofJob((*Row).partition)),
 		right("QOS", 10, ofJob(variable("JOB_QOS", "normal"))),
 		right("Reason", 22, ofJob((*Row).reason)),
@@ -211,12 +211,14 @@ func WriteAccounting(out io.Writer, options Options, rows []Row) error {
 		}
 	}
 	for _, r := range rows {
-		if !r.onlyBatch || options.Has("allocations") {
+		if r.showsJob() || options.Has("allocations") {
 			writeRow(r)
 		}
-		r.isBatch = !options.Has("allocations") && !r.start().IsZero()
-		if r.isBatch {
-			writeRow(r)
+		if options.Has("allocations") {
+			continue
+		}
+		for _, step := range r.Steps() {
+			writeRow(step)
 		}
 	}
 	return w.Flush()

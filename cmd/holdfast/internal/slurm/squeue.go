@@ -14,7 +14,7 @@ import (
 
 // SqueueOptions are for NewParser.
 const SqueueOptions = `jobs|j= user|users|u= me states|t= partition|p= name|n= account|A= nodelist|w= array|r noheader|h long|l
-	format|o= Format|O= sort|S= start all|a clusters|cluster|M= local noconvert version|V`
+	format|o= Format|O= sort|S= steps|s start all|a clusters|cluster|M= local noconvert version|V`
 
 const (
 	queueFormat     = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R"
@@ -30,7 +30,7 @@ func variable(name, fallback string) func(*Row) string {
 func queueFields() []field[Row] {
 	return []field[Row]{
 		{'i', "jobarrayid", "JOBID", (*Row).ID},
-		{'A', "jobid", "JOBID", (*Row).rawID},
+		{'A', "jobid", "JOBID", (*Row).queueID},
 		{'F', "arrayjobid", "ARRAY_JOB_ID", func(r *Row) string { return itoa(r.Number()) }},
 		{'K', "arraytaskid", "ARRAY_TASK_ID", (*Row).indexText},
 		{'j', "name", "NAME", (*Row).Name},

@@ -22,7 +22,6 @@ const (
 )
 
 var (
-	sizePattern   = lazyregexp.New(`^(?i)(\d{1,9})(?:([KMGT])B?)?$`)
 	rangePattern  = lazyregexp.New(`^(\d{1,10})(?:-(\d{1,10})(?::(\d{1,10}))?)?$`)
 	signalPattern = lazyregexp.New(`^(?i)(?:([RB]{1,2}):)?(\w+)(?:@(\d{1,5}))?$`)
 )
@@ -31,27 +30,6 @@ var (
 func number(digits string) int64 {
 	n, _ := strconv.ParseInt(digits, 10, 64)
 	return n
-}
-
-// parseSize returns MiB, which is also the unit of a bare number.
-func parseSize(text string) (int64, error) {
-	m := sizePattern().FindStringSubmatch(text)
-	if m == nil {
-		return 0, errors.New("want a whole number of MiB, or one with K, M, G or T")
-	}
-	n := number(m[1])
-	switch strings.ToUpper(m[2]) {
-	case "K":
-		n = (n + 1023) >> 10
-	case "G":
-		n <<= 10
-	case "T":
-		n <<= 20
-	}
-	if n > 1<<30 {
-		return 0, errors.New("is too large")
-	}
-	return n, nil
 }
 
 func parseCount(text string) (int64, error) {

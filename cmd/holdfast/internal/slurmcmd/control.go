@@ -24,6 +24,7 @@ func scancel() command {
 		use: "scancel [OPTION...] [ID...]", short: "Cancel batch jobs, or send them a signal",
 		long: `An ID is a job's, or names elements of an array as in 12_3 or 12_[3-5]. A job that has
 ended, or is unknown, is passed over. Variables such as SCANCEL_STATE give the default filters.
+In a strict partition, 12.0 kills or signals only that step.
 
   -u, --user NAME       or --me; also -n, -p, -t, -A, -q and -w. Without IDs and -u, only your jobs
   -s, --signal SIGNAL   send it to the steps of running jobs instead
@@ -40,8 +41,8 @@ func (in *invocation) scancel(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(in.words, func(word string) bool { return strings.Contains(word, ".") }) {
-		return errors.New("a step cannot be cancelled alone: name its job")
+	if slices.ContainsFunc(in.words, func(word string) bool { return strings.Contains(word+",", ".,") || strings.Contains(word, ". ") }) {
+		return errors.New("invalid job id: a dot needs the number of a step")
 	}
 	in.followCancelVariables()
 	filter, err := in.filter("state", "account")
@@ -59,6 +60,13 @@ func (in *invocation) scancel(ctx context.Context) error {
 	}
 	if err := in.connect(); err != nil {
 		return err
+	}
+	if slices.ContainsFunc(refs, namesStep) {
+		steps := slices.DeleteFunc(slices.Clone(refs), func(r slurm.Ref) bool { return !namesStep(r) })
+		refs = slices.DeleteFunc(refs, namesStep)
+		if err := in.signalSteps(ctx, steps, filter, signal); err != nil || len(refs) == 0 {
+			return err
+		}
 	}
 	mine := in.given.Has("me") || len(refs) == 0 && len(filter.Users) == 0
 	rows, err := in.rows(ctx, refs, client.JobRecordFilter{Unfinished: true, Mine: mine}, false)
@@ -158,6 +166,7 @@ func scontrol() command {
 	return command{
 		use: "scontrol [OPTION...] COMMAND", short: "Show, change, hold, release or requeue batch jobs",
 		long: `  show job [ID]          SystemComment says what it waits for; -o prints one line for each
+  show step [ID[.STEP]]  the steps that run
   show node [NAME]       also show partition [NAME], show config and ping
   show hostnames LIST    expand a list such as gpu[01-04]
   hold ID...             start no more of a job or a whole array
@@ -193,6 +202,8 @@ func (in *invocation) scontrol(ctx context.Context) error {
 		return err
 	case verb == "update":
 		return in.update(ctx)
+	case verb == "show" && strings.HasPrefix(topic, "step"):
+		return in.showSteps(ctx, ids)
 	case verb == "ping":
 		return in.showCluster(ctx, verb, nil)
 	case verb == "show" && slices.Contains([]string{"conf", "node", "part"}, topic[:min(4, len(topic))]):
@@ -231,6 +242,9 @@ func (in *invocation) scontrol(ctx context.Context) error {
 			}
 		}
 		rows, err := in.rowsOf(ctx, ref)
+		if err == nil {
+			err = refuseStep(ref, rows)
+		}
 		if err == nil {
 			err = act(ctx, ref, rows)
 		}

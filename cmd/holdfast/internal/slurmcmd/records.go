@@ -19,6 +19,20 @@ const idsPerRequest = 200
 // records never returns a part of the list, which would look like jobs that have ended.
 func (in *invocation) records(ctx context.Context, f client.JobRecordFilter) (records []client.JobRecord, err error) {
 	f.Label = slurm.Label
+	withoutSteps := f
+	withoutSteps.SrunSteps = false // 0.12.0 refuses it, so it is sent only once the server has shown that it has some
+	records, err = in.allRecords(ctx, withoutSteps)
+	if f.SrunSteps && slices.ContainsFunc(records, hasSteps) {
+		return in.allRecords(ctx, f)
+	}
+	return records, err
+}
+
+func hasSteps(record client.JobRecord) bool {
+	return slices.ContainsFunc(record.Started, func(t client.TaskRecord) bool { return t.Sruns != nil })
+}
+
+func (in *invocation) allRecords(ctx context.Context, f client.JobRecordFilter) (records []client.JobRecord, err error) {
 	for record, err := range in.api.JobRecords(ctx, f) {
 		if err != nil {
 			return nil, err

@@ -23,6 +23,7 @@ func squeue() command {
   -j, --jobs IDS        also 12_3 and 12_[3-5]
   -u, --user NAMES      or --me; also -p, -n, -A and -w for partitions, names, accounts and nodes
   -t, --states LIST     "all" adds the jobs of the last five minutes
+  -s, --steps           list the running steps instead, or only those of --steps=12.0
   -r, --array           a line for each waiting element
   -o, --format FORMAT   as in "%.18i %j %T"; or -O with names, or -l
   -S, --sort FIELDS     letters of the format, as in -M,i
@@ -41,7 +42,7 @@ func (in *invocation) squeue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	refs, err := in.refs(in.words)
+	refs, err := in.refs(append(in.given.List("steps"), in.words...))
 	if err != nil {
 		return err
 	}
@@ -53,7 +54,7 @@ func (in *invocation) squeue(ctx context.Context) error {
 		filter.States = unfinished
 	}
 	wantsEnded := slices.ContainsFunc(filter.States, func(state string) bool { return !slices.Contains(unfinished, state) })
-	query := client.JobRecordFilter{Mine: in.given.Has("me"), Unfinished: !wantsEnded}
+	query := client.JobRecordFilter{Mine: in.given.Has("me"), Unfinished: !wantsEnded, SrunSteps: in.given.Has("steps")}
 	if len(refs) == 0 {
 		query.Since = time.Now().Add(-recent)
 	}
@@ -67,6 +68,9 @@ func (in *invocation) squeue(ctx context.Context) error {
 		}
 	}
 	rows = filter.Apply(slurm.Between(rows, query.Since, time.Time{}))
+	if in.given.Has("steps") {
+		return slurm.WriteStepQueue(in.Out, in.given, in.runningSteps(rows))
+	}
 	if !slices.ContainsFunc(refs, func(r slurm.Ref) bool { return !r.IsWholeJob() }) {
 		own, _ := in.Env("SLURM_ARRAY_JOB_ID")
 		if missing := slurm.UnnamedArrays(in.given, rows, own); len(missing) > 0 {
@@ -81,11 +85,11 @@ func sacct() command {
 		use: "sacct [OPTION...]", short: "List batch jobs, also those that have ended",
 		long: `By default it lists your jobs since midnight.
 
-  -j, --jobs IDS          of any user and time
+  -j, --jobs IDS          of any user and time; 12.0 is one step
   -u, --user NAMES        or -a for all; also --name, -r, -A and -N
   -S, --starttime TIME    as in 2026-03-01T08:00 or now-2days; also -E
   -s, --state LIST
-  -X, --allocations       leave out the lines of the step "batch"
+  -X, --allocations       leave out the lines of steps
   -o, --format FIELDS     as in JobID,State%20,MaxRSS; -e lists them
   -P, --parsable2         separate with |; also -p, --delimiter and --units
   -n, --noheader`,
@@ -126,7 +130,7 @@ func (in *invocation) sacct(ctx context.Context) error {
 	if err := in.connect(); err != nil {
 		return err
 	}
-	query := client.JobRecordFilter{Since: start, Mine: len(refs) == 0 && !in.given.Has("user", "allusers")}
+	query := client.JobRecordFilter{Since: start, Mine: len(refs) == 0 && !in.given.Has("user", "allusers"), SrunSteps: !in.given.Has("allocations")}
 	rows, err := in.listedRows(ctx, refs, query)
 	if err != nil {
 		return err
@@ -134,10 +138,15 @@ func (in *invocation) sacct(ctx context.Context) error {
 	if len(filter.States) > 0 && in.given.Has("starttime") && in.given.Has("endtime") {
 		rows, filter.States = slurm.InStates(rows, filter.States, start, end), nil
 	}
-	if slurm.AsksAboutSteps(in.given, refs) {
-		in.notice("steps are not recorded, so this hides one that has failed: check srun's exit code in the script")
+	rows = filter.Apply(slurm.Between(rows, start, end))
+	unrecorded := slices.ContainsFunc(rows, func(r slurm.Row) bool { return !r.Strict() })
+	if unrecorded && slurm.AsksAboutSteps(in.given, refs) {
+		in.notice("steps are not recorded outside strict partitions, so this hides one that has failed: check srun's exit code in the script")
 	}
-	return slurm.WriteAccounting(in.Out, in.given, filter.Apply(slurm.Between(rows, start, end)))
+	if query.SrunSteps {
+		in.noticeMissingSteps(rows)
+	}
+	return slurm.WriteAccounting(in.Out, in.given, rows)
 }
 
 func sinfo() command {

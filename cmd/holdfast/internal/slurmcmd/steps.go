@@ -1,0 +1,115 @@
+package slurmcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/sandbox/supervisor"
+)
+
+var errStepNotStrict = errors.New("a step cannot be cancelled alone, except in a strict partition: name its job")
+
+func namesStep(ref slurm.Ref) bool { return ref.Step != "" }
+
+// signalSteps is scancel for some IDs of the form JOB.STEP. It checks all of them first.
+func (in *invocation) signalSteps(ctx context.Context, refs []slurm.Ref, filter slurm.Filter, signal string) error {
+	var targets []slurm.Row
+	var steps []string
+	for _, ref := range refs {
+		rows, err := in.rowsOf(ctx, ref)
+		if err != nil {
+			return err
+		}
+		if !rows[0].Strict() {
+			return errStepNotStrict
+		}
+		if _, err := strconv.ParseUint(ref.Step, 10, 31); err != nil {
+			return fmt.Errorf("invalid job id %d.%.20s: want the number of a step, or --batch for the script", ref.Job, ref.Step)
+		}
+		if ref.IsWholeJob() && rows[0].IsArray() {
+			rows = slices.DeleteFunc(rows, func(r slurm.Row) bool { return !r.HasArrayID() })
+		}
+		for _, row := range filter.Apply(rows) {
+			targets, steps = append(targets, row), append(steps, ref.Step)
+		}
+	}
+	var failures []error
+	for i := range targets {
+		failures = append(failures, in.signalStep(ctx, &targets[i], steps[i], signal))
+	}
+	return errors.Join(failures...)
+}
+
+func (in *invocation) signalStep(ctx context.Context, row *slurm.Row, step, signal string) error {
+	absent := fmt.Errorf("step %s.%s does not run: Invalid job id specified", row.ID(), step)
+	if row.State != slurm.Running {
+		return absent
+	}
+	result, err := in.api.Exec(ctx, row.Task.ID, client.ExecRequest{Command: supervisor.StepSignalCommand(signal, step), Timeout: controlTimeout}, nil)
+	switch {
+	case err != nil:
+		return fmt.Errorf("step %s.%s: %w", row.ID(), step, err)
+	case result.ExitCode == supervisor.NoSuchStepCode:
+		return absent
+	case result.Reason == "timeout" || result.Stderr != "":
+		return fmt.Errorf("step %s.%s has not taken the signal: %s", row.ID(), step, cmp.Or(strings.TrimSpace(result.Stderr), result.Reason))
+	}
+	return nil
+}
+
+// refuseStep keeps a command from acting on a whole strict job when it was given one of its steps.
+func refuseStep(ref slurm.Ref, rows []slurm.Row) error {
+	if namesStep(ref) && rows[0].Strict() {
+		return fmt.Errorf("this command takes a job, and %d.%.20s is a step: Invalid job id specified", ref.Job, ref.Step)
+	}
+	return nil
+}
+
+// noticeMissingSteps takes the rows of the jobs whose steps are listed.
+func (in *invocation) noticeMissingSteps(rows []slurm.Row) {
+	ownOnly := in.self != nil && in.self.Strict && !hasSocket()
+	if missing := slurm.MissingSteps(rows); missing != "" {
+		in.notice("%s", missing)
+	} else if ownOnly {
+		in.notice("without job_socket, a job cannot list its steps")
+	}
+}
+
+// runningSteps takes the rows of jobs.
+func (in *invocation) runningSteps(rows []slurm.Row) []slurm.Row {
+	if slices.ContainsFunc(rows, func(r slurm.Row) bool { return r.State == slurm.Running && !r.Strict() }) {
+		in.notice("the steps of srun are listed only for jobs of a strict partition")
+	}
+	in.noticeMissingSteps(nil) // a step that runs is the last to be dropped
+	return slurm.RunningSteps(rows)
+}
+
+// showSteps is scontrol show step.
+func (in *invocation) showSteps(ctx context.Context, ids []string) error {
+	refs, err := in.refs(ids)
+	if err != nil {
+		return err
+	}
+	if err := in.connect(); err != nil {
+		return err
+	}
+	rows, err := in.listedRows(ctx, refs, client.JobRecordFilter{Unfinished: true, SrunSteps: true})
+	if err != nil {
+		return err
+	}
+	steps := in.runningSteps(rows)
+	if len(steps) == 0 && len(refs) > 0 {
+		return fmt.Errorf("job step %.40s not found", ids[0])
+	}
+	for _, step := range steps {
+		in.printEntry(step.DescribeStep())
+	}
+	return nil
+}
