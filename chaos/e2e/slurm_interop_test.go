@@ -82,7 +82,7 @@ func (u *slurmUser) outcome(ctx context.Context, dir, script string) map[string]
 }
 
 // userOfSlurm starts Debian's Slurm in a network namespace of its own.
-func userOfSlurm(t *testing.T, ctx context.Context, cpus int) *slurmUser {
+func userOfSlurm(t *testing.T, ctx context.Context, cpus, gpus int) *slurmUser {
 	w, dir := &wires{t: t}, scratch(t)
 	network := w.namespace()
 	w.in(network, "ip", "link", "set", "lo", "up")
@@ -90,7 +90,7 @@ func userOfSlurm(t *testing.T, ctx context.Context, cpus int) *slurmUser {
 		t.Fatal(err)
 	}
 	enter := []string{"nsenter", "--net=/proc/" + network + "/ns/net"}
-	daemons, err := proc.Start(exec.Command(enter[0], enter[1], "testdata/slurm/oracle.sh", dir, strconv.Itoa(cpus)))
+	daemons, err := proc.Start(exec.Command(enter[0], enter[1], "testdata/slurm/oracle.sh", dir, strconv.Itoa(cpus), strconv.Itoa(gpus)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,6 +112,11 @@ func userOfSlurm(t *testing.T, ctx context.Context, cpus int) *slurmUser {
 
 // userOfHoldfast starts a cluster with the partitions of oracle.sh, and then some others.
 func userOfHoldfast(t *testing.T, ctx context.Context, nodes, cpus int, others ...client.Partition) (*slurmUser, *cluster.Cluster) {
+	return userWithDevices(t, ctx, nodes, cpus, "", others...)
+}
+
+// userWithDevices is userOfHoldfast for nodes that offer some devices.
+func userWithDevices(t *testing.T, ctx context.Context, nodes, cpus int, devices string, others ...client.Partition) (*slurmUser, *cluster.Cluster) {
 	u := newSlurmUser(t)
 	id := strconv.Itoa(slurmUID)
 	var paths []string
@@ -121,7 +126,7 @@ func userOfHoldfast(t *testing.T, ctx context.Context, nodes, cpus int, others .
 	c := start(t, ctx, cluster.Options{Nodes: nodes, Env: []string{
 		calm, "HOLDFAST_CPU_MILLIS=" + strconv.Itoa(cpus*1000), "HOLDFAST_MEMORY_BYTES=8589934592",
 		"HOLDFAST_SANDBOX_ACCOUNT_UIDS=" + id, "HOLDFAST_SANDBOX_ACCOUNT_GIDS=65533-" + id, "HOLDFAST_SANDBOX_ACCOUNT_HOMES=" + u.home + ":rw",
-		"HOLDFAST_SANDBOX_ACCOUNT_CONTAINERS=1", "HOLDFAST_SANDBOX_ACCOUNT_PATHS=" + strings.Join(paths, ","),
+		"HOLDFAST_SANDBOX_ACCOUNT_CONTAINERS=1", "HOLDFAST_SANDBOX_ACCOUNT_PATHS=" + strings.Join(paths, ","), "HOLDFAST_SANDBOX_DEVICES=" + devices,
 	}})
 	token, err := c.AddSubmitter(ctx, "ada", client.HostAccount{Name: "nobody", UID: slurmUID, GID: slurmUID, Groups: []client.HostGroup{{ID: 65533}}, Home: u.home})
 	if err != nil {
@@ -168,7 +173,7 @@ func slurmFile(t *testing.T, name string) string {
 func TestInteropSlurmGivesTheSame(t *testing.T) {
 	needRoot(t)
 	ctx := bounded(t)
-	original := userOfSlurm(t, ctx, 32)
+	original := userOfSlurm(t, ctx, 32, 0)
 	ours, _ := userOfHoldfast(t, ctx, 1, 32)
 	cases, err := os.ReadDir("testdata/slurm/cases")
 	if err != nil {

@@ -48,6 +48,9 @@ type sequenceJob struct {
 	state         sequenceState
 	held, stopped bool // stopped by scancel or its time limit
 	lines         int  // in the log of each element
+
+	mayBeUnlimited bool
+	steps          *sequenceSteps // nil unless its script starts steps
 }
 
 func (n sequenceNeed) outcome() (met, failed bool) {
@@ -71,13 +74,24 @@ func generateSequence(seed int) string {
 	if seed%20 == 0 { // the shortest limit is a minute
 		s.reachTimeLimit(seed%40 == 0)
 	}
+	var withSteps *sequenceJob
+	if seed%2 == 1 {
+		withSteps = s.submitWithSteps()
+		s.settle()
+	}
 	for range 16 {
+		if withSteps != nil && withSteps.state == sequenceRuns {
+			s.actOnSteps(withSteps)
+		}
 		if len(s.jobs) == 0 || len(s.jobs) < sequenceJobs && s.oneIn(2) {
 			s.submit()
 		} else {
 			s.act(s.jobs[s.IntN(len(s.jobs))])
 		}
 		s.settle()
+		if s.oneIn(5) {
+			s.update(s.jobs[s.IntN(len(s.jobs))])
+		}
 	}
 	for _, j := range s.jobs {
 		s.hold(j, false)
@@ -87,6 +101,9 @@ func generateSequence(seed int) string {
 	}
 	for _, j := range s.jobs {
 		s.say("outcome %d", j.number)
+	}
+	if withSteps != nil {
+		s.accountSteps(withSteps)
 	}
 	return s.script.String()
 }
@@ -136,6 +153,9 @@ func (s *sequence) submit() {
 		}
 		j.needs, list = append(j.needs, n), append(list, fmt.Sprintf("%s:${id[%d]}%s", n.kind, earlier, index))
 	}
+	if len(j.needs) > 1 && slices.ContainsFunc(j.needs, func(n sequenceNeed) bool { return n.kind == "aftercorr" }) {
+		j.killed = false // the manual lists when such a job is cancelled
+	}
 	if j.singleton {
 		list = append(list, "singleton")
 	}
@@ -150,7 +170,21 @@ func (s *sequence) submit() {
 	}
 	slices.Sort(options)
 	s.jobs = append(s.jobs, j)
-	s.say("submit %d %d plain %s", j.number, j.code, strings.Join(options, " "))
+	s.say("submit %d %d plain --time=600 %s", j.number, j.code, strings.Join(options, " "))
+}
+
+// update changes a job's time limit or Nice, which its user may not be allowed to. No limit comes near.
+func (s *sequence) update(j *sequenceJob) {
+	changes := []string{"TimeLimit=500", "TimeLimit=9:00:00", "TimeLimit=1-0", "TimeLimit=UNLIMITED", "Nice=-100"}
+	if !j.held { // with priority/basic, a new Nice would release it
+		changes = append(changes, "Nice=100", "Nice=300", "Nice=0", "TimeLimit=400 Nice=200")
+	}
+	if j.elements == 1 && !j.mayBeUnlimited { // Slurm has no relative limit for an array, and lets an unlimited one overflow
+		changes = append(changes, "TimeLimit=+30", "TimeLimit=-10")
+	}
+	change := changes[s.IntN(len(changes))]
+	j.mayBeUnlimited = j.mayBeUnlimited || change == "TimeLimit=UNLIMITED"
+	s.say("update %d %s", j.number, change)
 }
 
 func (s *sequence) act(j *sequenceJob) {
@@ -160,6 +194,7 @@ func (s *sequence) act(j *sequenceJob) {
 	case j.state == sequenceWaits:
 		s.hold(j, !j.held)
 	case choice <= 2 && s.canRequeue(j):
+		s.finishSteps(j)
 		if choice == 1 && j.state == sequenceRuns && j.elements == 1 {
 			s.say(": >again.%d", j.number)
 		} else {
@@ -202,8 +237,10 @@ func (s *sequence) end(j *sequenceJob, cancel bool) {
 	case j.state == sequenceEnded:
 		return
 	case cancel:
+		s.abandonSteps(j)
 		s.say("scancel ${id[%d]}", j.number)
 	default:
+		s.finishSteps(j)
 		s.say(": >end.%d", j.number)
 	}
 	j.state, j.stopped = sequenceEnded, cancel
@@ -241,8 +278,16 @@ func TestInteropSlurmSequences(t *testing.T) {
 	const together, cpus = 32, 128 // they mostly wait for Slurm, and seldom run four elements at once
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 	defer cancel()
-	original := userOfSlurm(t, ctx, cpus)
-	ours, _ := userOfHoldfast(t, ctx, 1, cpus, client.Partition{Name: "like", SlurmRules: true, Tmp: "16MiB", TimeZone: "Europe/Berlin"})
+	original := userOfSlurm(t, ctx, cpus, together*sequenceGPUs)
+	cards := scratch(t)
+	for n := range sequenceGPUs {
+		command(t, "mknod", "-m", "666", fmt.Sprint(cards, "/card", n), "c", "226", fmt.Sprint(232+n))
+	}
+	like := client.Partition{Name: "like", Strict: true, MemoryPerCPU: "128MiB", Tmp: "16MiB", TimeZone: "Europe/Berlin"}
+	ours, c := userWithDevices(t, ctx, 1, cpus, fmt.Sprintf("gpu=%s/card*:slots=%d", cards, together), like)
+	if _, err := dial(t, c).SetPolicy(ctx, `permit (principal, action == Action::"attach", resource == Device::"gpu");`); err != nil {
+		t.Fatal(err)
+	}
 	ours.env = append(ours.env, "SBATCH_PARTITION=like")
 	verbs, turns := slurmFile(t, "sequence.sh"), make(chan struct{}, together)
 	var all sync.WaitGroup

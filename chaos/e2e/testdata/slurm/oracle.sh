@@ -1,5 +1,5 @@
 #!/bin/bash
-# Usage: oracle.sh DIR CPUS
+# Usage: oracle.sh DIR CPUS GPUS
 # Runs Debian's Slurm with accounting until SIGTERM. It needs root and a network
 # namespace of its own, and keeps everything in DIR. DIR/ready appears when it takes jobs.
 set -eu
@@ -7,6 +7,13 @@ dir=$1 host=$(hostname -s)
 export SLURM_CONF=$dir/slurm.conf
 ip address add 127.0.0.2/8 dev lo # with only 127.0.0.1, glibc resolves nothing for Slurm
 mkdir -p "$dir/state" "$dir/spool"
+# Any device files can stand in for GPUs.
+gres=
+for ((n = 0; n < $3; n++)); do
+  mknod "$dir/gpu$n" c 1 3
+  echo "Name=gpu File=$dir/gpu$n" >>"$dir/gres.conf"
+  gres=" Gres=gpu:$3"
+done
 cat >"$SLURM_CONF" <<END
 ClusterName=holdfast
 SlurmctldHost=$host(127.0.0.1)
@@ -28,8 +35,10 @@ SchedulerParameters=batch_sched_delay=0,sched_min_interval=0,sched_interval=1
 SlurmdParameters=config_overrides
 AccountingStorageType=accounting_storage/slurmdbd
 AccountingStorageHost=127.0.0.1
+AccountingStorageTRES=gres/gpu
 DefMemPerCPU=128
-NodeName=node1 NodeAddr=127.0.0.1 NodeHostname=$host CPUs=$2 RealMemory=8192
+GresTypes=gpu
+NodeName=node1 NodeAddr=127.0.0.1 NodeHostname=$host CPUs=$2 RealMemory=8192$gres
 PartitionName=batch Nodes=node1 Default=YES
 PartitionName=short Nodes=node1 MaxTime=30 DefaultTime=10
 END
