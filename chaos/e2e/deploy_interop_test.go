@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -126,7 +127,7 @@ func TestInteropDeployFleet(t *testing.T) {
 	f.deploy("down root@n1 --purge --yes", 1, "quorum")
 	f.deploy("down -f fleet.yaml --purge", 2, "--yes")
 	f.deploy("down -f fleet.yaml --purge --yes", 0, "removed profile")
-	f.everywhere(`test ! -e /usr/local/bin/holdfast && test -z "$(find /var/lib/holdfast /var/tmp -mindepth 1)"`)
+	f.everywhere(`test ! -e /usr/local/bin/holdfast && test ! -e /usr/local/bin/holdfast-client && test -z "$(find /var/lib/holdfast /var/tmp -mindepth 1)"`)
 }
 
 func TestInteropDeployUpgradesTheRelease(t *testing.T) {
@@ -164,11 +165,14 @@ func TestInteropDeployUpgradesTheRelease(t *testing.T) {
 		t.Fatalf("the upgrade failed early, after %v", checked)
 	}
 	requireLevel(1)
-	f.everywhere("cmp /usr/local/bin/holdfast " + f.home + "/released")
+	f.everywhere("test ! -e /usr/local/bin/holdfast-client && cmp /usr/local/bin/holdfast " + f.home + "/released")
 
 	f.deploy("upgrade"+hosts, -1, "", signalAt("waiting for the node", os.Kill))
 	f.deploy("upgrade"+hosts, 0, "finish upgrade")
 	requireLevel(13)
+	if client, err := os.ReadFile(program + "-client"); err == nil { // only make build leaves one
+		f.everywhere(fmt.Sprintf("sha256sum /usr/local/bin/holdfast-client | grep -q %x", sha256.Sum256(client)))
+	}
 	for _, n := range fleetJSON[client.NodeList](f, "nodes").Nodes {
 		if n.State != "ready" {
 			t.Errorf("%s is %s", n.Name, n.State)
