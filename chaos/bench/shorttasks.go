@@ -17,8 +17,8 @@ import (
 	"holdfast/chaos/proc"
 )
 
-// shortTaskRounds is the most that -repeat gives, which keeps the suite under five minutes.
-const shortTaskRounds = 3
+// shortTaskRounds is the most that -repeat gives. It keeps the suite under five minutes, and lets each build go first as often.
+const shortTaskRounds = 4
 
 // shortTaskCosts are milliseconds of CPU time. goal bounds their ratio to those of 0.12.0.
 var shortTaskCosts = []struct {
