@@ -79,3 +79,16 @@ func (e environ) forAllocation(node string) environ {
 	env.set("SLURM_NODELIST SLURM_JOB_NODELIST", node)
 	return env
 }
+
+// checkJobID deals with a --jobid that names another job, which cannot be joined from inside this one.
+func (s *step) checkJobID(job environ, strict bool) error {
+	id := s.given["jobid"]
+	if id == "" || job.isThisJob(id) || id == job["SLURM_ARRAY_JOB_ID"] {
+		return nil
+	}
+	if strict {
+		return refuse("job %.24s cannot be joined from inside another one: run srun --jobid where you submit", id)
+	}
+	_ = tell("warning", fmt.Sprintf("--jobid=%.24s has no effect inside a job: the step runs in this one", id)) // it fails only once the job is ending
+	return nil
+}

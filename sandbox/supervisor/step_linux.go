@@ -53,6 +53,9 @@ func readStep(pipe *os.File, words []string) (*step, environ, error) {
 	if err != nil {
 		return nil, nil, refusal{err}
 	}
+	if err := s.checkJobID(defaults, settings.Strict); err != nil {
+		return nil, nil, err
+	}
 	dir := s.given["chdir"]
 	if _, err := os.Stat(dir + "/"); err != nil {
 		if s.strict {
