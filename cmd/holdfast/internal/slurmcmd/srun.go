@@ -159,7 +159,12 @@ func (in *invocation) awaitStart(ctx context.Context, id string) (task string, e
 			return nil
 		}
 		if task = step.Task; step.Tasks.Running > 0 {
-			if t, err := in.api.Get(ctx, task); err == nil && t.Live != nil {
+			t, err := in.api.Get(ctx, task)
+			if client.IsForbidden(err) {
+				final = err
+				return nil
+			}
+			if err == nil && t.Live != nil {
 				return nil
 			}
 		}
