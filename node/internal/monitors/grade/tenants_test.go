@@ -4,6 +4,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
@@ -39,6 +40,7 @@ func TestIdleNodeWithContainersMustAdmitOneTenant(t *testing.T) {
 	}
 	must(c.Admin.CreateToken(ctx, client.TokenRequest{Role: "submitter", Namespace: "lab"}))
 	must(c.Admin.CreateToken(ctx, client.TokenRequest{Role: "viewer"}))
+	must(c.Admin.CreateToken(ctx, client.TokenRequest{Role: "submitter", Namespace: "shop", TTL: client.Duration(time.Nanosecond)})) // it has expired
 	must(c.Admin.CreateUser(ctx, client.UserRequest{Name: "bob", Role: "none", Password: "correct horse battery staple"}))
 	expect("containers", client.CheckPassed, "")
 
