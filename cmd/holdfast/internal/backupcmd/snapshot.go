@@ -196,8 +196,8 @@ and nodes. Tasks that were running at snapshot time are queued again, and wait i
 their stored files are missing. The snapshot's buckets and alert sinks are used
 only with --take-over.
 
-What came back is printed and audited. With --keep-revoked, the users, tokens and
-role bindings that this cluster has ended stay ended.
+What came back is printed and audited. With --keep-revoked, the users, tokens,
+roles, role bindings and sign-in settings that this cluster has ended stay ended.
 
 Jobs and tasks that have finished or were cancelled since the snapshot run again,
 and later ones are removed. With --keep-ended, those that have ended keep this

@@ -126,7 +126,7 @@ func (s *Routes) saveSnapshot(ctx context.Context, c *core.Call, _ *struct{}) (*
 
 // RestoreParams are those of a restore and of its preview.
 type RestoreParams struct {
-	KeepRevoked bool `query:"keep_revoked" doc:"Do not revive the users, tokens and role bindings that this cluster has ended since the snapshot"`
+	KeepRevoked bool `query:"keep_revoked" doc:"Do not revive the users, tokens, roles, role bindings and sign-in settings that this cluster has ended since the snapshot"`
 	KeepEnded   bool `query:"keep_ended" doc:"Keep this cluster's results of the tasks and jobs that have ended since the snapshot, instead of running them again"`
 }
 
