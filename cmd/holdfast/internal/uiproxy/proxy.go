@@ -71,8 +71,10 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodGet && strings.HasPrefix(clean+"/", "/ui/"):
 		r.URL.Path, r.URL.RawPath, r.URL.RawQuery = clean, "", ""
 		p.forward(w, r)
-	case equal(given, p.key):
+	case equal(given, p.key) && strings.HasPrefix(clean, "/v1/"):
 		p.forward(w, r)
+	case equal(given, p.key): // a node's socket also has profiles and reloads, which must not reach a TCP port
+		refuse(w, http.StatusNotFound, client.CodeNotFound, "'holdfast ui' serves only the dashboard and the API below /v1/")
 	default:
 		refuse(w, http.StatusUnauthorized, client.CodeUnauthenticated, "open the latest link that 'holdfast ui' printed: each one works once")
 	}

@@ -48,6 +48,10 @@ func TestOnlyALinkOpensTheAPI(t *testing.T) {
 	}
 	do(401, "POST", "http://proxy/link", code)
 	do(403, "GET", "http://rebound/v1/tasks", session.Key)
+	for _, path := range []string{"/debug/pprof/heap", "/v1/../debug/pprof/heap", "/v1/%2e%2e/debug/pprof/heap"} {
+		do(404, "GET", "http://proxy"+path, session.Key)
+	}
+	do(404, "POST", "http://proxy/reload", session.Key)
 	if got := string(do(200, "GET", "http://proxy/v1/tasks", session.Key)); got != "/v1/tasks" {
 		t.Errorf("the cluster saw %q", got)
 	}
