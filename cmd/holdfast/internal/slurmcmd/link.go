@@ -1,7 +1,9 @@
 package slurmcmd
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,7 +24,8 @@ It creates DIR if need be. If another program has one of the names there, it cre
 Put DIR in your PATH, before Slurm's own commands if you have both.
 
 With --client the links lead to holdfast-client, which starts in half the time, and
-existing links to holdfast are changed to it. Without it, links to either program stay.`,
+existing links to holdfast are changed to it. Without it, links to either program stay.
+Links to a holdfast-client that has been removed are replaced.`,
 		Example: "  holdfast slurm link ~/.local/bin\n  holdfast slurm link --client ~/.local/bin",
 	}
 	small := c.Flags().Bool("client", false, "link to holdfast-client, which must be installed beside holdfast")
@@ -71,6 +74,13 @@ func (l *linker) isOurs(path string) bool {
 	return sameFile(path, l.program) || sameFile(path, l.other)
 }
 
+// leadsToRemovedClient reports whether a link of --client has outlived its program.
+func leadsToRemovedClient(path string) bool {
+	target, _ := os.Readlink(path) // any other file has none
+	_, err := os.Stat(path)
+	return filepath.Base(target) == cli.ClientProgram && errors.Is(err, fs.ErrNotExist)
+}
+
 func sameFile(a, b string) bool {
 	first, err := os.Stat(a)
 	if err != nil {
@@ -92,6 +102,8 @@ func (l *linker) link(dir string) (links []string, err error) {
 		case err != nil:
 			missing = append(missing, path)
 		case l.moves && info.Mode().Type() == os.ModeSymlink && sameFile(path, l.other):
+			moved = append(moved, path)
+		case leadsToRemovedClient(path):
 			moved = append(moved, path)
 		case l.isOurs(path):
 		case slices.Contains([]string{"sacctmgr", "sshare", "salloc"}, c.name()):

@@ -48,3 +48,24 @@ func TestTakenNameChangesNoLink(t *testing.T) {
 		t.Errorf("sbatch leads to %s: %v", target, err)
 	}
 }
+
+func TestOnlyLinksToARemovedClientAreReplaced(t *testing.T) {
+	installed, elsewhere := t.TempDir(), t.TempDir()
+	whole, foreign := filepath.Join(installed, "holdfast"), filepath.Join(elsewhere, "holdfast-client")
+	for _, name := range []string{whole, foreign} {
+		if err := os.WriteFile(name, nil, 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	unmounted := filepath.Join(elsewhere, "sbatch")
+	for before, want := range map[string]string{whole + "-client": whole, foreign: foreign, unmounted: unmounted} {
+		link := filepath.Join(t.TempDir(), "sbatch")
+		if err := os.Symlink(before, link); err != nil {
+			t.Fatal(err)
+		}
+		_, err := (&linker{program: whole}).link(filepath.Dir(link))
+		if target, _ := os.Readlink(link); target != want || (err == nil) != (want == whole) {
+			t.Errorf("the link to %s now leads to %s: %v", before, target, err)
+		}
+	}
+}
