@@ -36,12 +36,15 @@ func Program(name string) (string, error) {
 func wholeProgramOnly(name string) *cobra.Command {
 	return &cobra.Command{
 		Use: name, Short: "(run by the " + WholeProgram + " beside this program)", DisableFlagParsing: true,
-		RunE: func(c *cobra.Command, _ []string) error {
-			whole, err := Program(WholeProgram)
-			if err != nil {
-				return Usagef("'%s' is not in %s, and %w", c.CommandPath(), ClientProgram, err)
-			}
-			return fmt.Errorf("run %s: %w", whole, syscall.Exec(whole, append([]string{whole}, os.Args[1:]...), os.Environ()))
-		},
+		RunE: func(c *cobra.Command, _ []string) error { return RunWholeProgram(c) },
 	}
+}
+
+// RunWholeProgram replaces holdfast-client with the holdfast beside it, which gets the same arguments.
+func RunWholeProgram(c *cobra.Command) error {
+	whole, err := Program(WholeProgram)
+	if err != nil {
+		return Usagef("'%s' is not in %s, and %w", c.CommandPath(), ClientProgram, err)
+	}
+	return fmt.Errorf("run %s: %w", whole, syscall.Exec(whole, append([]string{whole}, os.Args[1:]...), os.Environ()))
 }

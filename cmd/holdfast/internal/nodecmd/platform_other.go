@@ -25,6 +25,9 @@ func DoctorCmd(a *cli.App) *cobra.Command {
 	return c
 }
 
-func localSealStatus(*cli.App, *cobra.Command, string) error {
+func localSealStatus(_ *cli.App, c *cobra.Command, _ string) error {
+	if cli.IsClientProgram {
+		return cli.RunWholeProgram(c)
+	}
 	return cli.Usagef("--data needs Linux; omit it to ask the cluster")
 }
