@@ -16,12 +16,15 @@ import (
 )
 
 // assignSteps starts a task of one job for each number, which is that of its step.
-func (l *leader) assignSteps(t *testing.T, steps []int) {
+func (l *leader) assignSteps(t *testing.T, steps []int) { l.assignStepsInBatches(t, steps, 0) }
+
+// assignStepsInBatches makes each task the first of a batch, unless the size is 0.
+func (l *leader) assignStepsInBatches(t *testing.T, steps []int, size uint32) {
 	l.accept()
 	l.welcome()
 	var assign protocol.Assign
 	for i, step := range steps {
-		spec, err := fsm.Marshal(fsm.Spec{Command: []string{"true"}, Shape: fsm.Shape{CPUMillis: 100, Step: fsm.StepRef{Job: 1, Step: step}}})
+		spec, err := fsm.Marshal(fsm.Spec{Command: []string{"true"}, Shape: fsm.Shape{CPUMillis: 100, BatchSize: size, Step: fsm.StepRef{Job: 1, Step: step}}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -130,6 +133,24 @@ func TestShortSiblingsStoreTogether(t *testing.T) {
 			l.results(len(c.runs))
 			if fmt.Sprint(got) != c.want {
 				t.Errorf("%s: stored at %v, want %s", name, got, c.want)
+			}
+		})
+	}
+}
+
+// A batch stores its outputs beside its next task, so a wait before that would only idle its slot.
+func TestTasksOfBatchesDoNotWaitForSiblings(t *testing.T) {
+	for size, want := range map[uint32]time.Duration{0: 4 * time.Millisecond, 2: time.Millisecond} {
+		stored := make(chan time.Time, 2)
+		wrap := func(e *workertest.Executor) worker.Executor {
+			return storing{e, func(fsm.TaskID) { stored <- time.Now() }}
+		}
+		playWith(t, wrap, runsFor([]int{1, 50}, 0), func(t *testing.T, l *leader) {
+			l.assignStepsInBatches(t, []int{0, 0}, size)
+			begun := time.Now()
+			l.results(2)
+			if got := (<-stored).Sub(begun); got != want {
+				t.Errorf("with batches of %d, the first task stored at %v, want %v", size, got, want)
 			}
 		})
 	}

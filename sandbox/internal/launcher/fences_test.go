@@ -1,6 +1,7 @@
 package launcher
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -50,4 +51,21 @@ func TestEachFenceHasItsOwnDeadline(t *testing.T) {
 		l.removeFence(id)
 	}
 	expect("removed", 0, "FT", "", "FT")
+}
+
+func TestStreamOfRequestsDelaysNoDeadline(t *testing.T) {
+	freezer, err := os.Create(filepath.Join(t.TempDir(), "freezer"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer freezer.Close()
+	past := linux.BootNanos() - 1
+	fence := &heldFence{until: past, freeze: "F", thaw: "T", fds: []int{int(freezer.Fd())}}
+	l := launcher{busy: true, until: past, fences: map[uint64]*heldFence{1: fence}}
+	if _, err := l.awaitRequest(); !errors.Is(err, errHoldOver) {
+		t.Errorf("a busy launcher went on after its deadline: %v", err)
+	}
+	if got := linux.ReadText(freezer.Name()); got != "F" {
+		t.Errorf("a busy launcher wrote %q to an expired fence", got)
+	}
 }
