@@ -91,6 +91,8 @@ func (in *invocation) rowToJoin(ctx context.Context, ref slurm.Ref) (*slurm.Row,
 	job := rows[0].Job
 	waits := slices.ContainsFunc(rows, func(r slurm.Row) bool { return r.State == slurm.Pending })
 	rows = slices.DeleteFunc(rows, func(r slurm.Row) bool { return r.State != slurm.Running })
+	namesLast := job.LastIndex != nil && ref.IsWholeJob() // as in Slurm, and in squeue's %A
+	last := slices.IndexFunc(rows, func(r slurm.Row) bool { return r.HasArrayID() })
 	switch {
 	case !job.Mine:
 		return nil, fmt.Errorf("%s: only its owner can start a step in job %d", "Access/permission denied", ref.Job)
@@ -100,6 +102,10 @@ func (in *invocation) rowToJoin(ctx context.Context, ref slurm.Ref) (*slurm.Row,
 		return nil, fmt.Errorf("job %d is pending execution: try again once it runs", ref.Job)
 	case len(rows) == 0:
 		return nil, fmt.Errorf("job %d %w: it no longer runs", ref.Job, errExpired)
+	case namesLast && last < 0:
+		return nil, fmt.Errorf("job %d stands for its last element, %[1]d_%d, which does not run: name another, as in --jobid %s", ref.Job, *job.LastIndex, rows[0].ID())
+	case namesLast:
+		return &rows[last], nil
 	case len(rows) > 1:
 		return nil, fmt.Errorf("job %d has %d running elements: name one, as in --jobid %s", ref.Job, len(rows), rows[0].ID())
 	}

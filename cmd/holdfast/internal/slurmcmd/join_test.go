@@ -1,0 +1,86 @@
+package slurmcmd
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"holdfast/client"
+	"holdfast/cmd/holdfast/internal/slurm"
+)
+
+// arrayServer has job 7, whose elements 1 to 3 are the tasks t1 to t3.
+// Each listing takes the next of its states, such as "running queued failed", until only one is left.
+type arrayServer struct {
+	strict bool
+	states []string
+}
+
+func (s *arrayServer) RoundTrip(r *http.Request) (*http.Response, error) {
+	var body any = client.Task{ID: "t1", Job: "j7", ArrayIndex: new(int64(1))}
+	if r.URL.Path == "/v1/job-records" {
+		body = client.JobRecordList{Records: []client.JobRecord{s.nextRecord()}}
+	}
+	w := httptest.NewRecorder()
+	w.Header().Set("Content-Type", "application/json")
+	err := json.NewEncoder(w).Encode(body)
+	return w.Result(), err
+}
+
+func (s *arrayServer) nextRecord() client.JobRecord {
+	record := client.JobRecord{Job: client.Job{ID: "j7", Steps: []client.JobStep{{Array: true}}}, Mine: true}
+	record.Spec.Slurm = &client.SlurmJob{Strict: s.strict}
+	if s.strict {
+		record.LastIndex = new(int64(3))
+	}
+	for i, state := range strings.Fields(s.states[0]) {
+		record.Started = append(record.Started, client.TaskRecord{ID: fmt.Sprint("t", i+1), Index: int64(i + 1), State: state})
+	}
+	if len(s.states) > 1 {
+		s.states = s.states[1:]
+	}
+	return record
+}
+
+func (s *arrayServer) invocation(t *testing.T) *invocation {
+	t.Helper()
+	api, err := client.NewWithTransport(client.Config{UnixSocket: "unused"}, s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { api.Close() })
+	return &invocation{api: api}
+}
+
+func TestWhichElementIsJoined(t *testing.T) {
+	for _, c := range []struct {
+		strict           bool
+		id, states, want string
+	}{
+		{true, "7", "running running running", "t3"},
+		{true, "7", "running failed succeeded", "last element, 7_3, which does not run: name another, as in --jobid 7_1"},
+		{true, "7", "failed failed succeeded", "has expired"},
+		{true, "7_2", "running running running", "t2"},
+		{true, "1000000001", "running running running", "t1"},
+		{true, "7_[1-2]", "running running running", "2 running elements"},
+		{false, "7", "running running failed", "2 running elements"},
+		{false, "7", "failed running queued", "t2"},
+	} {
+		ref, err := slurm.ParseRef(c.id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := &arrayServer{c.strict, []string{c.states}}
+		row, err := server.invocation(t).rowToJoin(t.Context(), ref)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = row.Task.ID
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
