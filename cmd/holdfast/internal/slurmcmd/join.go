@@ -69,15 +69,35 @@ func (in *invocation) join(ctx context.Context, id, task string) error {
 	if err != nil {
 		return err
 	}
-	if result.Reason != "exit" || result.ExitCode > cli.ExitSignal {
-		if _, err := in.rowToJoin(ctx, ref); errors.Is(err, errExpired) {
-			result.Message = fmt.Sprintf("job %s has ended during the step", id)
-		}
+	if in.endedWithJob(ctx, row, result) {
+		result.Message = fmt.Sprintf("job %s has ended during the step", row.ID())
 	}
 	if result.Message != "" {
 		in.warn("%s", result.Message)
 	}
 	return cli.Silently(result.ExitCode)
+}
+
+// endedWithJob reports whether the run that a step had joined has ended with it.
+// A step is lost with its job's sandbox, a moment before the servers learn of that.
+func (in *invocation) endedWithJob(ctx context.Context, joined *slurm.Row, result *client.ExecResult) (ended bool) {
+	if result.Reason == "exit" && result.ExitCode <= cli.ExitSignal {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
+	defer cancel()
+	stillRuns := func(r slurm.Row) bool {
+		return r.State == slurm.Running && r.Task.ID == joined.Task.ID && r.Task.Attempt == joined.Task.Attempt
+	}
+	_ = startPace.Until(ctx, func() error { // without a verdict, the step's own message stands
+		rows, err := in.rowsOf(ctx, slurm.Ref{Job: joined.Number()})
+		ended = err == nil && !slices.ContainsFunc(rows, stillRuns)
+		if !ended && result.Reason == "lost" {
+			return errors.New("it may be ending")
+		}
+		return nil
+	})
+	return ended
 }
 
 const errExpired slurmError = "has expired"

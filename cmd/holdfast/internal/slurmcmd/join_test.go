@@ -84,3 +84,28 @@ func TestWhichElementIsJoined(t *testing.T) {
 		}
 	}
 }
+
+func TestStepThatEndsWithItsJobBlamesNoServer(t *testing.T) {
+	lost, killed := client.ExecResult{Reason: "lost"}, client.ExecResult{Reason: "exit", ExitCode: 137}
+	for _, c := range []struct {
+		result client.ExecResult
+		later  []string // the states of the elements after the step
+		want   bool
+	}{
+		{lost, []string{"running running", "succeeded running"}, true},
+		{lost, []string{"queued running"}, true},
+		{killed, []string{"failed running"}, true},
+		{killed, []string{"running failed", "failed failed"}, false},
+		{client.ExecResult{Reason: "exit", ExitCode: 3}, []string{"succeeded running"}, false},
+	} {
+		server := &arrayServer{states: append([]string{"running queued"}, c.later...)}
+		in := server.invocation(t)
+		joined, err := in.rowToJoin(t.Context(), slurm.Ref{Job: 7})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := in.endedWithJob(t.Context(), joined, &c.result); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}

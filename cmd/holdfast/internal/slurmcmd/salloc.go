@@ -23,7 +23,7 @@ import (
 	"holdfast/sandbox/supervisor"
 )
 
-// verdictTimeout bounds how long salloc waits to learn why its job has ended.
+// verdictTimeout bounds how long salloc and srun wait to learn how a job has ended.
 const verdictTimeout = 2 * time.Second
 
 func salloc() command {
