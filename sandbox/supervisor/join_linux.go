@@ -73,7 +73,7 @@ func holdAllocation() error {
 
 // forAllocation returns the variables that describe the job to a shell outside it.
 func (e environ) forAllocation(node string) environ {
-	ofTask := strings.Fields("SLURM_NODEID SLURM_PROCID SLURM_LOCALID SLURM_GTIDS SLURM_JOB_GPUS SLURM_JOB_END_TIME")
+	ofTask := strings.Fields("SLURM_NODEID SLURM_PROCID SLURM_LOCALID SLURM_GTIDS SLURM_JOB_GPUS SLURM_GPUS_ON_NODE SLURM_CPUS_ON_NODE SLURM_JOB_END_TIME")
 	env := maps.Clone(e)
 	maps.DeleteFunc(env, func(name, _ string) bool { return !strings.HasPrefix(name, "SLURM_") || slices.Contains(ofTask, name) })
 	env.set("SLURM_NODELIST SLURM_JOB_NODELIST", node)
