@@ -143,3 +143,11 @@ func TestStepWaitsForTheGPUsThatItInherits(t *testing.T) {
 		}
 	}
 }
+
+func TestStepSeesItsGPUsByTheNamesOfItsJob(t *testing.T) {
+	step := &turn{gpus: []int{1}}
+	env := parseEnviron(step.variables(strictJob("CUDA_VISIBLE_DEVICES=GPU-a,GPU-b")))
+	if env["CUDA_VISIBLE_DEVICES"] != "GPU-b" || env["SLURM_STEP_GPUS"] != "1" || env["SLURM_GPUS_ON_NODE"] != "1" {
+		t.Errorf("got %v", env)
+	}
+}
