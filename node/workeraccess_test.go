@@ -132,7 +132,7 @@ func TestWorkerCertificateRights(t *testing.T) {
 		}
 	})
 	t.Run("every method", func(t *testing.T) {
-		own := []string{"roster", "register", "renew", "key_status", "identity.holder", "worker", "disk", "deleted", "health.failures"}
+		own := []string{"roster", "register", "renew", "key_status", "identity.holder", "worker", "disk", "deleted", "health.failures", "host-bindings"}
 		methods := server.features.RPC.Methods()
 		if !slices.Contains(methods, methodForward) {
 			t.Fatalf("methods: %v", methods)
