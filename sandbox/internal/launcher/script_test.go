@@ -149,3 +149,17 @@ func TestProcOfAWritableRootIsReadOnlyUnlessAskedFor(t *testing.T) {
 		}
 	}
 }
+
+// Elsewhere /proc is a writable mount, and only Landlock protects it.
+func TestLandlockOpensProcOnlyIfAskedFor(t *testing.T) {
+	for _, c := range []struct{ gpu, writableProc bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
+		req := &protocol.SandboxRequest{As: protocol.TaskUser{UID: 7}, Off: protocol.CtlSeccomp, GPU: c.gpu, WritableProc: c.writableProc}
+		names, err := testScript(t, req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if open := slices.Contains(names, "allow changes in /proc"); open != c.writableProc {
+			t.Errorf("%+v: Landlock allows changes in /proc: %t", c, open)
+		}
+	}
+}
