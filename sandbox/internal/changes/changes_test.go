@@ -4,6 +4,9 @@ import (
 	"errors"
 	"os"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestChanged(t *testing.T) {
@@ -34,5 +37,31 @@ func TestChanged(t *testing.T) {
 			}
 			w.Close()
 		}
+	}
+}
+
+// cp -p and rsync --inplace leave a file with its inode and an old modification time.
+func TestRewriteThatKeepsSizeAndTimeIsAChange(t *testing.T) {
+	file, modified := t.TempDir()+"/file", time.Unix(1_000_000_000, 0)
+	write := func(text string) (changed unix.Timespec) {
+		var st unix.Stat_t
+		if err := errors.Join(os.WriteFile(file, []byte(text), 0o644), os.Chtimes(file, modified, modified), unix.Stat(file, &st)); err != nil {
+			t.Fatal(err)
+		}
+		return st.Ctim
+	}
+	first := write("old")
+	var w Watcher
+	w.Reset()
+	defer w.Close()
+	w.Add(file)
+	// The file system's clock may advance only once in a tick.
+	for deadline := time.Now().Add(time.Minute); write("new") == first; {
+		if time.Now().After(deadline) {
+			t.Fatal("the file system's clock stands still")
+		}
+	}
+	if !w.Changed() {
+		t.Error("the new content went unnoticed")
 	}
 }
