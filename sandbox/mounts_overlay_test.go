@@ -148,6 +148,13 @@ func TestSudoOnlyClaimsToBeRoot(t *testing.T) {
 	wantOutput(t, runSpec(t, r, spec), "1234\n0\nb root\nCapEff:\t0000000000000000\nsudo: missing: command not found\n")
 }
 
+// Programs such as PostgreSQL's are started with sudo -u because they refuse to run as root.
+func TestSudoToAnotherUserDoesNotClaimToBeRoot(t *testing.T) {
+	spec := writable(t, shell(`PATH=/usr/local/bin:$PATH; sudo -u nobody sh -c 'id -u; id -g; echo $USER' 2>/dev/null`), "/usr/bin/id")
+	spec.User = &User{1234, 1235}
+	wantOutput(t, runSpec(t, testRuntime(t, 0), spec), "1234\n1235\nnobody\n")
+}
+
 func TestUpperLayerCannotRedirectMounts(t *testing.T) {
 	r := testRuntime(t, 0)
 	spec := writable(t, shell(`grep -h . /run/secrets/key /proc/sys/kernel/hostname`), "/bin/grep")
