@@ -29,7 +29,7 @@ func ReadSelf() (*Self, error) {
 	if err := cmp.Or(err, settingsErr, recordErr); err != nil {
 		return nil, err
 	}
-	return &Self{settings, record, defaults, parseEnviron(os.Environ()).without(defaults).list(), defaults.logPath(defaults["PWD"])}, nil
+	return &Self{settings, record.StartedAt, record, defaults, parseEnviron(os.Environ()).without(defaults).list(), defaults.logPath(defaults["PWD"])}, nil
 }
 
 func readDefaults() (environ, error) {
