@@ -18,7 +18,11 @@ const (
 // Program returns the path of one of the two programs: this one's, or else that of the file beside it.
 func Program(name string) (string, error) {
 	self, err := os.Executable()
-	if err != nil || IsClientProgram == (name == ClientProgram) {
+	own := WholeProgram
+	if IsClientProgram {
+		own = ClientProgram
+	}
+	if err != nil || name == own {
 		return self, err
 	}
 	other := filepath.Join(filepath.Dir(self), name)
@@ -26,7 +30,7 @@ func Program(name string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%s is not installed beside this program: %w", name, err)
 	}
-	if own, err := os.Stat(self); err == nil && os.SameFile(found, own) { // it has been renamed
+	if running, err := os.Stat(self); err == nil && os.SameFile(found, running) { // it has been renamed
 		return "", fmt.Errorf("%s is not installed beside this program, which only has its name", name)
 	}
 	return other, nil
