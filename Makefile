@@ -160,8 +160,7 @@ UNDER_SYSTEMD = $(if $(wildcard /lib/systemd/systemd),,$(error install systemd f
 
 .PHONY: test-deb
 test-deb: PLATFORMS := linux/amd64
-# With emulated AVX, a node that starts can take a quarter of an hour to hash its own binary.
-test-deb: export VM_CPU_MODEL := max,avx=off,avx2=off
+# Each new node hashes its binary for gVisor. In emulation on a busy host, a step can thus print nothing for a quarter of an hour.
 test-deb: deps dist ## Run the packaged demo, then an operator's day and a spot machine in a virtual machine with systemd
 	.ci/debian/demo
 	cloud_init=$$(.ci/debian/cloud-init) && $(UNDER_SYSTEMD) .ci/debian/check "$$cloud_init" $(STEPS)
