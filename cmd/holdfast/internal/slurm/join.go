@@ -78,7 +78,8 @@ func AllocationOptions(given Options, lookup func(string) (string, bool)) (Optio
 	rename := strings.NewReplacer("SBATCH_", "SALLOC_").Replace
 	options := Options{{Name: "job-name", Value: "interactive"}}
 	for _, o := range FromEnvironment(func(name string) (string, bool) { return lookup(rename(name)) }) {
-		if o.Where = rename(o.Where); !slices.Contains(ofSteps, o.Name) && o.Name != "array" {
+		o.Where = rename(o.Where)
+		if !slices.Contains(ofSteps, o.Name) && o.Name != "array" {
 			options = append(options, o)
 		}
 	}
