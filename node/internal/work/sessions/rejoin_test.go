@@ -41,6 +41,10 @@ func TestCommandOutlastsSleeps(t *testing.T) {
 			result, err := session.Run(t.Context(), Request{Op: OpExec, Command: []string{"cat"}}, Streams{
 				Input: func() (client.ExecInput, error) {
 					n, err := input.Read(buf)
+					if err == io.EOF {
+						// The clock moves only once the node has noticed each end. The command could finish first.
+						time.Sleep(time.Millisecond)
+					}
 					return client.ExecInput{Stdin: buf[:n]}, err
 				},
 				Output: func(out client.ExecOutput) error {
