@@ -9,7 +9,7 @@
 // A node also records the name and home that its host first gives a bound user ID, in its data directory. If both change,
 // the ID counts as reused until an admin repeats the binding. With sandbox.account_check_groups the node then refuses the
 // binding's attempts, and a server suspends it for all nodes. A worker's finding affects no other node, since it may lie.
-// A second goroutine makes those records for all bindings.
+// A second goroutine makes those records for all bindings. A record outlasts its binding, which a restore may bring back.
 //
 // Attempts share their lookups for an account, and one is in flight for that list. The locks are leaves, and are not held during one.
 package hostgroups

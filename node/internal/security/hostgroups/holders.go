@@ -1,6 +1,7 @@
 package hostgroups
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,6 +18,9 @@ import (
 // holdersFile is in the data directory.
 const holdersFile = "uid-holders.json"
 
+// maxEndedHoldings bounds the records of bindings that have ended. Each takes about 150 bytes.
+const maxEndedHoldings = 10_000
+
 // holder is the person to whom a host gives a user ID.
 type holder struct {
 	Name string `json:"name"`
@@ -28,8 +32,8 @@ type holding struct {
 	First holder `json:"first"`
 	// Successor differs from First in both name and home. It stays, whatever the host says later.
 	Successor holder `json:"successor,omitzero"`
-
-	addedAt time.Time // zero if it is from an earlier start
+	// EndedAt is when the binding was first missing from the cluster's list. It is zero while the binding is listed.
+	EndedAt time.Time `json:"ended_at,omitzero"`
 }
 
 // finding says why the user ID seems to have been reused, or is "".
@@ -68,7 +72,7 @@ func (hs *holders) load() error {
 }
 
 // observe records what the host says now, and returns the finding about the binding.
-func (hs *holders) observe(b Binding, current holder, now time.Time) (string, error) {
+func (hs *holders) observe(b Binding, current holder) (string, error) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	if err := hs.load(); err != nil {
@@ -78,7 +82,7 @@ func (hs *holders) observe(b Binding, current holder, now time.Time) (string, er
 	isAnother := current.Name != record.First.Name && current.Home != record.First.Home
 	switch {
 	case !known:
-		record = holding{First: current, addedAt: now}
+		record = holding{First: current}
 	case isAnother && record.finding(b.UID) == "":
 		record.Successor = current
 	default:
@@ -97,7 +101,8 @@ func (hs *holders) finding(b Binding) (string, error) {
 	return hs.records[b.key()].finding(b.UID), err
 }
 
-// retain forgets the records of bindings that had ended at the time of a list.
+// retain notes which bindings have ended, and forgets the earliest beyond maxEndedHoldings. The others stay, because a restore
+// can bring a binding back after its user ID has been reused. No new binding gets the key of an ended one.
 func (hs *holders) retain(bindings []Binding, listedAt time.Time) error {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -108,11 +113,24 @@ func (hs *holders) retain(bindings []Binding, listedAt time.Time) error {
 	for _, b := range bindings {
 		listed[b.key()] = true
 	}
-	for _, key := range slices.Collect(maps.Keys(hs.records)) {
-		if !listed[key] && hs.records[key].addedAt.Before(listedAt) {
-			delete(hs.records, key)
+	var ended []string
+	for key, record := range hs.records {
+		before := record.EndedAt
+		if listed[key] {
+			record.EndedAt = time.Time{}
+		} else {
+			record.EndedAt = cmp.Or(before, listedAt)
+			ended = append(ended, key)
+		}
+		if !record.EndedAt.Equal(before) {
+			hs.records[key] = record
 			hs.unsaved = true
 		}
+	}
+	slices.SortFunc(ended, func(a, b string) int { return hs.records[a].EndedAt.Compare(hs.records[b].EndedAt) })
+	for _, key := range ended[:max(0, len(ended)-maxEndedHoldings)] {
+		delete(hs.records, key)
+		hs.unsaved = true
 	}
 	return nil
 }

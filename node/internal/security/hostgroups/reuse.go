@@ -95,7 +95,7 @@ func (s *Service) lookUpHolder(ctx context.Context, b Binding) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return s.holders.observe(b, current.(holder), s.host.Now())
+	return s.holders.observe(b, current.(holder))
 }
 
 // watchHolders records the holders of all bound user IDs, so that the first task of a leaver is not
@@ -136,7 +136,7 @@ func (s *Service) listBindings(ctx context.Context) error {
 	if !canRepeat(s.host) || !fsm.Users.Changed(w.users, users) {
 		return nil
 	}
-	// A replica that is behind, as after a start, lacks bindings whose records must stay.
+	// A replica that is behind, as after a start, lacks bindings that have not ended.
 	barrier, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	if s.host.Barrier(barrier) != nil {

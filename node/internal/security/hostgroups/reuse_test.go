@@ -2,6 +2,7 @@ package hostgroups
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +20,7 @@ var (
 
 func wantFinding(t *testing.T, hs *holders, b Binding, current holder, want bool) {
 	t.Helper()
-	if finding, err := hs.observe(b, current, time.Unix(10, 0)); err != nil || (finding != "") != want {
+	if finding, err := hs.observe(b, current); err != nil || (finding != "") != want {
 		t.Fatalf("for %v, the finding is %q: %v", current, finding, err)
 	}
 }
@@ -39,12 +40,23 @@ func TestUIDIsReusedOnceNameAndHomeHaveChanged(t *testing.T) {
 	repeated := adaBinding
 	repeated.BoundAt++
 	wantFinding(t, hs, repeated, eve, false)
+}
 
-	if err := hs.retain([]Binding{adaBinding}, time.Unix(9, 0)); err != nil || len(hs.records) != 2 {
-		t.Errorf("a list from before the repetition leaves %v: %v", hs.records, err)
+func TestRecordsOfTheLatestEndedBindingsStay(t *testing.T) {
+	hs := &holders{path: t.TempDir() + "/" + holdersFile}
+	var all []Binding
+	for i := range maxEndedHoldings + 2 {
+		all = append(all, Binding{Principal: "user:ada", UID: 4001, BoundAt: int64(i)})
+		wantFinding(t, hs, all[i], ada, false)
 	}
-	if err := hs.retain([]Binding{repeated}, time.Unix(11, 0)); err != nil || len(hs.records) != 1 {
-		t.Errorf("a later list leaves %v: %v", hs.records, err)
+	// The first ends and comes back, then the second ends, and then all others but the third.
+	for i, listed := range [][]Binding{all[1:], slices.Concat(all[:1], all[2:]), all[2:3]} {
+		if err := hs.retain(listed, time.Unix(int64(i+1), 0)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, kept := hs.records[all[1].key()]; kept || len(hs.records) != maxEndedHoldings+1 {
+		t.Errorf("%d records remain; that of the earliest end among them: %t", len(hs.records), kept)
 	}
 }
 
@@ -63,7 +75,7 @@ func TestRecordOutlastsAFailedWriteAndADamagedFileAcceptsNobody(t *testing.T) {
 	if err := os.Truncate(hs.path, 9); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := (&holders{path: hs.path}).observe(adaBinding, eve, time.Now()); err == nil || !strings.Contains(err.Error(), "delete that file") {
+	if _, err := (&holders{path: hs.path}).observe(adaBinding, eve); err == nil || !strings.Contains(err.Error(), "delete that file") {
 		t.Errorf("with a damaged file: %v", err)
 	}
 }
@@ -104,6 +116,35 @@ func TestOnlyACheckingServerSuspends(t *testing.T) {
 		if problem != c.problem || (why != "") != c.suspended {
 			t.Errorf("%+v: the status has %q, and work waits because %q", c, problem, why)
 		}
+	}
+}
+
+func TestBindingThatARestoreBringsBackIsStillChecked(t *testing.T) {
+	state, key := statetest.NewAt(t, fsm.ReusedUIDLevel), keyring.NewKey()
+	state.Must(fsm.CmdRotateKey, key)
+	account := &fsm.HostAccount{Name: "ada", UID: 4001, Group: fsm.HostGroup{ID: 4001}}
+	user := fsm.User{Name: "ada", Revision: "1", Credentials: fsm.Sealed{KeyID: key.ID}, HostAccount: account, HostBoundAt: 1}
+	h := state.Host()
+	h.SetOffer(feature.Offer{CheckAccountGroups: true})
+	s := &Service{host: h, holders: holders{path: h.DataDir + "/" + holdersFile}}
+	watch := func() {
+		state.Time = state.Time.Add(recheckAfter)
+		if err := s.watchHolders(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	useGetent(t, "echo ada:x:4001:4001::/home/ada:")
+	state.Must(fsm.CmdPutUser, fsm.PutUser{User: user})
+	watch()
+	state.Must(fsm.CmdDeleteUser, fsm.DeleteUser{Name: "ada"})
+	watch()
+
+	s = &Service{host: h, holders: holders{path: s.holders.path}} // a restart
+	useGetent(t, "echo eve:x:4001:4001::/home/eve:")
+	state.Must(fsm.CmdPutUser, fsm.PutUser{User: user}) // the row that a backup has
+	watch()
+	if h.WhySuspended("user:ada") == "" {
+		t.Error("ada may use the user ID that is now eve's")
 	}
 }
 
