@@ -124,6 +124,9 @@ func withoutToken(err error) joinAnswer {
 	return refuse("token_bad", "no such join token: it was revoked, or belongs to another cluster")
 }
 
+// anotherJoinToken names both roles, since a machine that was meant to be a worker must not get a server's keys.
+const anotherJoinToken = "create another with the same options: holdfast token create --role worker for a worker, or --role node for a server"
+
 // admit spends the token for the node and signs its certificate. It gives the
 // node's ID, too, if the request has one.
 func (n *Node) admit(ctx context.Context, q *joinRequest, c fsm.AdmitNode, source string) (joinAnswer, string) {
@@ -155,9 +158,9 @@ func (n *Node) admit(ctx context.Context, q *joinRequest, c fsm.AdmitNode, sourc
 	switch result.Code {
 	case fsm.OK:
 	case fsm.CodeTokenUsed:
-		return refuse("token_used", "this join token has been used up: create another with holdfast token create --role node"), id
+		return refuse("token_used", "this join token has been used up: %s", anotherJoinToken), id
 	case fsm.CodeTokenExpired:
-		return refuse("token_expired", "this join token has expired: create another with holdfast token create --role node"), id
+		return refuse("token_expired", "this join token has expired: %s", anotherJoinToken), id
 	case fsm.CodeTokenBad, fsm.CodeNotFound:
 		return refuse("token_bad", "no such join token: it was revoked, or belongs to another cluster"), id
 	default:
