@@ -214,6 +214,7 @@ func (s *Service) suspend(ctx context.Context, b Binding, finding string) error 
 	if _, err := s.host.Propose(ctx, "node:"+s.host.NodeID, fsm.CmdPutUser, change); err != nil {
 		return fmt.Errorf("suspend the host account of %s: %w", b.Principal, err)
 	}
+	s.host.AuditLog.Note("node:"+s.host.NodeID, "", "update-user", fmt.Sprintf("%s host account suspended: %s", u.Name, finding), "ok")
 	s.host.Log.Warn("suspended a host account", "user", b.Principal, "reason", finding)
 	return nil
 }

@@ -97,7 +97,8 @@ func TestOnlyACheckingServerSuspends(t *testing.T) {
 		account := &fsm.HostAccount{Name: "ada", UID: 4001, Group: fsm.HostGroup{ID: 4001}}
 		user := fsm.User{Name: "ada", Revision: "1", Credentials: fsm.Sealed{KeyID: key.ID}, HostAccount: account, Disabled: c.disabled}
 		state.Must(fsm.CmdPutUser, fsm.PutUser{User: user})
-		h := state.Host()
+		h := state.AuditedHost()
+		lastRecord := h.AuditLog.Head().Seq
 		h.OffersAccounts = !c.checks
 		h.SetOffer(feature.Offer{CheckAccountGroups: c.checks})
 		s := &Service{host: h, holders: holders{path: h.DataDir + "/" + holdersFile}}
@@ -112,6 +113,12 @@ func TestOnlyACheckingServerSuspends(t *testing.T) {
 		for _, f := range h.Outcomes.Failures() {
 			problem += f.Code
 		}
+		if err := h.AuditLog.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if audited := h.AuditLog.Head().Seq > lastRecord; audited != c.suspended {
+			t.Errorf("%+v: the audit log has a new record: %t", c, audited)
+		}
 		why := h.WhyUnbound(&fsm.RunAs{Principal: "user:ada", Account: *account})
 		if problem != c.problem || (why != "") != c.suspended {
 			t.Errorf("%+v: the status has %q, and work waits because %q", c, problem, why)
@@ -124,7 +131,7 @@ func TestBindingThatARestoreBringsBackIsStillChecked(t *testing.T) {
 	state.Must(fsm.CmdRotateKey, key)
 	account := &fsm.HostAccount{Name: "ada", UID: 4001, Group: fsm.HostGroup{ID: 4001}}
 	user := fsm.User{Name: "ada", Revision: "1", Credentials: fsm.Sealed{KeyID: key.ID}, HostAccount: account, HostBoundAt: 1}
-	h := state.Host()
+	h := state.AuditedHost()
 	h.SetOffer(feature.Offer{CheckAccountGroups: true})
 	s := &Service{host: h, holders: holders{path: h.DataDir + "/" + holdersFile}}
 	watch := func() {
