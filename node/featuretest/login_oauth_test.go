@@ -183,6 +183,21 @@ func TestProviderSignIn(t *testing.T) {
 		loginWant(t, forbidden, loginErr(n.guest.FinishOAuth(ctx, approve(t, "github", loginJSON{"id": 7}))))
 		loginWant(t, denied, loginErr(n.guest.Refresh(ctx, first.RefreshToken)))
 	})
+	t.Run("deleting a user is no ban", func(t *testing.T) {
+		noticeOfDeletion := func(name string) (notice string) {
+			loginWant(t, "", n.Admin.DeleteUser(client.WithNotice(ctx, func(text string) { notice = text }), name))
+			return notice
+		}
+		leaver := loginJSON{"id": 9, "login": "leaver", "company": "acme"}
+		if notice := noticeOfDeletion(signIn(t, leaver).Username); !strings.Contains(notice, "can sign in again through github") {
+			t.Errorf("with a provider: %q", notice)
+		}
+		signIn(t, leaver)
+		accessMust(n.Admin.CreateUser(ctx, client.UserRequest{Name: "local", Role: "viewer", Password: rand.Text()}))(t)
+		if notice := noticeOfDeletion("local"); notice != "" {
+			t.Errorf("with a password: %q", notice)
+		}
+	})
 	t.Run("two entries, and groups in any case", func(t *testing.T) {
 		c := n.Client(t, accessMust(n.guest.FinishOAuth(ctx, approve(t, "github-web", member)))(t).AccessToken)
 		signIn(t, member)

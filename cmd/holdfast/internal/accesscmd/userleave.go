@@ -53,7 +53,7 @@ func userDeleteCmd(a *cli.App) *cobra.Command {
 				return fmt.Sprintf("Delete user %s from %s?", args[0], cluster), err
 			})
 			if err == nil {
-				err = cl.DeleteUser(c.Context(), args[0])
+				err = cl.DeleteUser(client.WithNotice(c.Context(), a.WarnIfAny), args[0])
 			}
 			if err != nil {
 				return err

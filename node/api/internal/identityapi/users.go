@@ -102,7 +102,11 @@ type userPath struct {
 
 func (s *Routes) deleteUser(ctx context.Context, c *core.Call, in *userPath) (*core.EmptyOutput, error) {
 	c.Target = in.Name
-	return &core.EmptyOutput{}, s.identity.DeleteUser(ctx, c.Caller, in.Name)
+	warning, err := s.identity.DeleteUser(ctx, c.Caller, in.Name)
+	if warning != "" {
+		c.W.Header().Set(client.NoticeHeader, warning)
+	}
+	return &core.EmptyOutput{}, err
 }
 
 type listSessionsInput struct {

@@ -183,7 +183,7 @@ func TestNobodyManagesAUserWhoHoldsMore(t *testing.T) {
 	r.refused(client.CodeForbidden, errOf(r.UpdateUser(t.Context(), operator, "op", client.UserUpdate{Role: new("admin")})))
 	r.refused(client.CodeForbidden, errOf(r.UpdateUser(t.Context(), operator, "op", client.UserUpdate{Groups: &[]string{"admins"}})))
 	r.refused(client.CodeForbidden, errOf(r.UpdateUser(t.Context(), operator, "root", client.UserUpdate{Role: new("viewer")})))
-	r.refused(client.CodeForbidden, r.DeleteUser(t.Context(), operator, "root"))
+	r.refused(client.CodeForbidden, errOf(r.DeleteUser(t.Context(), operator, "root")))
 	r.ok(errOf(r.UpdateUser(t.Context(), operator, "op", client.UserUpdate{Role: new("viewer")})))
 }
 
@@ -213,7 +213,7 @@ func TestNamesakeDoesNotActForADeletedUser(t *testing.T) {
 	since := r.now()
 	actAs := func() error { return r.ActAs(&pipeline.Caller{Principal: "user:ann"}, since) }
 	r.ok(actAs())
-	r.ok(r.DeleteUser(t.Context(), r.admin, "ann"))
+	r.ok(errOf(r.DeleteUser(t.Context(), r.admin, "ann")))
 	r.wait(time.Second)
 	r.user("ann", "submitter")
 	if actAs() == nil {

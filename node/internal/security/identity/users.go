@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -261,7 +262,7 @@ func (s *Service) apply(ctx context.Context, c *pipeline.Caller, a *account, req
 }
 
 // DeleteUser deletes a user.
-func (s *Service) DeleteUser(ctx context.Context, c *pipeline.Caller, name string) error {
+func (s *Service) DeleteUser(ctx context.Context, c *pipeline.Caller, name string) (warning string, _ error) {
 	u, err := s.find(ctx, name)
 	if err == nil {
 		err = s.mayManage(c, u)
@@ -269,5 +270,16 @@ func (s *Service) DeleteUser(ctx context.Context, c *pipeline.Caller, name strin
 	if err == nil {
 		_, err = s.propose(ctx, fsm.CmdDeleteUser, fsm.DeleteUser{Name: u.Name})
 	}
-	return err
+	if err != nil {
+		return "", err
+	}
+	return s.returnWarning(u), nil
+}
+
+// returnWarning is for a deleted user whom a provider's rules admitted at their last sign-in. It is otherwise empty.
+func (s *Service) returnWarning(u fsm.User) string {
+	if u.Provider == "" || roleOf(s.host.State, u) == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s can sign in again through %s, which creates a new account: to keep them out, remove them at that provider", u.Name, u.Provider)
 }
