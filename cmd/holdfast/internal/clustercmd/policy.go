@@ -81,7 +81,7 @@ secret, a mount, or reading a prefix.`,
 				return err
 			}
 			return a.With(func(cl *client.Client) error {
-				p, err := cl.SetPolicy(c.Context(), text)
+				p, err := cl.SetPolicy(client.WithNotice(c.Context(), a.WarnIfAny), text)
 				if err != nil {
 					return locateInRules(err, args[0])
 				}

@@ -2,6 +2,7 @@ package clusterapi
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -66,11 +67,16 @@ func (s *Routes) setPolicy(ctx context.Context, c *core.Call, in *core.BodyInput
 	}
 	c.Target = fsm.PolicyDigest(req.Text)
 	revived := revivedUsers(s.backendState().Policy(), req.Text)
+	forgotten := policy.ForgottenForbids(s.backendState().Policy(), req.Text)
 	// Applied here first: whoever sets rules and tries them at the same node must
 	// find them in force.
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdSetPolicy, in.Key, fsm.SetPolicy{Text: req.Text, IfDigest: req.IfDigest})
 	if err != nil {
 		return nil, err
+	}
+	if forgotten > 0 {
+		c.W.Header().Set(client.NoticeHeader, fmt.Sprintf("these rules replace all earlier ones, so %d forbid rule(s) no longer apply: "+
+			"to keep them, run 'holdfast policy rollback', and add your rules to the output of 'holdfast policy show'", forgotten))
 	}
 	out := s.policy(core.Freshness{Index: index}, req.Text)
 	if len(revived) > 0 {
