@@ -85,6 +85,19 @@ func TestWritableImages(t *testing.T) {
 		_, err := c.CommitWorkspace(ctx, "dev", "tools:1")
 		secretOK(t, err)
 		secretRun(t, c, writable("tools:1", "", "echo $(id -u) /opt/* /etc/ol* /work/*"), "1234 /opt/tool /etc/ol* /work/*\n")
+		noticeOfCommit := func() (notice string) {
+			noting := client.WithNotice(ctx, func(text string) { notice = text })
+			accessMust(c.CommitWorkspace(noting, "dev", "tools:3"))(t)
+			return notice
+		}
+		workspaceExpect(t, c, "dev", "mkdir -p /home/app/.ssh && cd /home/app && echo key >.ssh/id_rsa.pub && echo host >.ssh/known_hosts && : >.netrc", "")
+		if notice := noticeOfCommit(); notice != "" {
+			t.Errorf("without credentials: %s", notice)
+		}
+		workspaceExpect(t, c, "dev", "echo key >/home/app/.ssh/id_rsa", "")
+		if notice := noticeOfCommit(); !strings.Contains(notice, `"/home/app/.ssh/id_rsa"`) {
+			t.Errorf("with a key: %q", notice)
+		}
 		workspaceCreate(t, c, client.WorkspaceRequest{Name: "plain"})
 		_, err = c.CommitWorkspace(ctx, "plain", "tools:2")
 		workspaceRefused(t, err, client.CodeConflict)

@@ -8,6 +8,7 @@ import (
 	"holdfast/node/api/internal/core"
 	"holdfast/node/api/internal/storageapi"
 	"holdfast/node/internal/framework/pipeline"
+	"holdfast/node/internal/storage/workcopy"
 	"holdfast/node/internal/work/workspace"
 )
 
@@ -30,7 +31,7 @@ func (s *Routes) commitWorkspace(ctx context.Context, c *core.Call, in *workspac
 		return nil, err
 	}
 	req.Name = name
-	image, err := s.manager.Commit(ctx, s.request(c), in.Name, req)
+	image, warning, err := s.manager.Commit(ctx, s.request(c), in.Name, req)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +43,7 @@ func (s *Routes) commitWorkspace(ctx context.Context, c *core.Call, in *workspac
 		source, _ := s.state.Workspace(c.Namespace + "/" + in.Name)
 		out.RolledBack = source.State.Rollback.Happened()
 		out.Notice = workspace.Notice(source, true)
-		s.request(c).SetNotice(out.Notice)
+		s.request(c).SetNotice(workcopy.JoinNotices(out.Notice, warning))
 	}
 	return &core.Reply[client.Image]{Freshness: fresh, Body: out}, err
 }

@@ -25,6 +25,8 @@ type Changes struct {
 	KeepTmp      bool      // include the files in /tmp, which the save of some workspaces has
 
 	Config *client.ImageConfig // if set, replaces the image's
+	// OnCopy, if set, is called with each entry of the new layer.
+	OnCopy func(*tar.Header)
 }
 
 // Commit stores an image with one more layer, and returns the row to propose. The
@@ -145,6 +147,9 @@ func (c Changes) copyTo(to io.Writer, limit int64) error {
 			if c.leavesOut(h.Linkname) {
 				return invalid("an image cannot hold %.100q, a hard link to a file in /tmp: copy the file instead", "/"+h.Name)
 			}
+		}
+		if c.OnCopy != nil {
+			c.OnCopy(h)
 		}
 		if err := w.WriteHeader(h); err != nil {
 			return err

@@ -18,39 +18,42 @@ import (
 )
 
 // Commit stores an image of a writable workspace. The caller records it under req.Name,
-// which must be a valid name for an imported image.
-func (m *Manager) Commit(ctx context.Context, c *Request, name string, req client.ImageCommit) (fsm.ImportedImage, error) {
+// which must be a valid name for an imported image. warning names the credentials in it.
+func (m *Manager) Commit(ctx context.Context, c *Request, name string, req client.ImageCommit) (_ fsm.ImportedImage, warning string, _ error) {
 	var none fsm.ImportedImage
 	w, err := m.Find(ctx, c, c.Action, name)
 	if err != nil {
-		return none, err
+		return none, "", err
 	}
 	if err := m.Host.Pipeline.Check(c.Caller, "import-image", pipeline.Resource{Namespace: c.Namespace}); err != nil {
-		return none, err
+		return none, "", err
 	}
 	spec := m.Spec(w)
 	if spec == nil || !spec.Writable || spec.Image == nil {
-		return none, problem.New(client.CodeConflict, "workspace %s has no writable system: create one with --image and --writable", w.Name)
+		return none, "", problem.New(client.CodeConflict, "workspace %s has no writable system: create one with --image and --writable", w.Name)
 	}
 	digest := req.From
 	if digest == "" {
 		var omitted workcopy.Omission
 		w, omitted, err = m.Saved(ctx, c, name)
 		if err != nil {
-			return none, err
+			return none, "", err
 		}
 		if omitted.System {
-			return none, problem.New(client.CodeConflict, "no image was made: %s", omitted.Message)
+			return none, "", problem.New(client.CodeConflict, "no image was made: %s", omitted.Message)
 		}
 		digest = w.Blob
 	}
 	saved, err := m.OpenStored(ctx, c.Caller, "body.from", digest)
 	if err != nil {
-		return none, err
+		return none, "", err
 	}
-	return images.Feature.Of(m.Host).Commit(ctx, c.Principal, req.Name, images.Changes{
+	credentials := credentialFiles{}
+	image, err := images.Feature.Of(m.Host).Commit(ctx, c.Principal, req.Name, images.Changes{
 		Spec: spec, Config: req.Config, Architecture: m.architectureOf(w.Task), Archive: saved, Prefix: workspace.SystemPrefix, KeepTmp: req.KeepTmp,
+		OnCopy: credentials.check,
 	})
+	return image, credentials.warning(), err
 }
 
 // Image returns the configuration of a workspace's image.

@@ -12,7 +12,7 @@ func TestWorkspaceWithoutAnImageGivesNone(t *testing.T) {
 		t.Fatal(err)
 	}
 	commit := func(user string) error {
-		_, err := r.Commit(t.Context(), r.request(user, "commit-workspace"), "w", client.ImageCommit{Name: "mine:latest"})
+		_, _, err := r.Commit(t.Context(), r.request(user, "commit-workspace"), "w", client.ImageCommit{Name: "mine:latest"})
 		return err
 	}
 	if err := commit("bob"); !refuses(err, client.CodeForbidden, "not yours") {
