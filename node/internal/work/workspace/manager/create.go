@@ -16,6 +16,7 @@ import (
 // Create starts a workspace: a new one, or a stopped one with a new spec.
 func (m *Manager) Create(ctx context.Context, c *Request, req client.WorkspaceRequest) (*client.Workspace, error) {
 	asked := cmp.Or(req.Spec, &client.TaskSpec{}).Volumes
+	specFitsFiles := req.Template != "" || sessions.OptionsOf(ctx).MergedSpec
 	if err := m.applyTemplate(ctx, c.Caller, &req); err != nil {
 		return nil, err
 	}
@@ -51,6 +52,9 @@ func (m *Manager) Create(ctx context.Context, c *Request, req client.WorkspaceRe
 		l.Spec.KeepTmp = true // its results may be there
 	}
 	m.adoptSpecLabels(l, req.Spec)
+	if !keepsSpec && !specFitsFiles {
+		m.noteHiddenRoot(c.Namespace, l)
+	}
 	if req.Spec != nil {
 		noteReplacedSpec(l, earlier, req.Spec, sessions.OptionsOf(ctx).MergedSpec)
 	}
@@ -68,7 +72,7 @@ func (m *Manager) checkRuntime(c *Request, req client.WorkspaceRequest, l *works
 		return nil
 	}
 	if fsm.ValidDigest(req.From) { // it names only files, and templates use it for theirs
-		if m.savedOnGVisor(c.Namespace, req.From) {
+		if m.savedBy(c.Namespace, req.From, onGVisor) {
 			l.Notice = workcopy.JoinNotices(l.Notice, "it is on the native runtime, with one user, although its files were saved on gVisor: to stay there, give the runtime and the image")
 		}
 		return nil
@@ -82,19 +86,31 @@ func (m *Manager) checkRuntime(c *Request, req client.WorkspaceRequest, l *works
 
 func onGVisor(spec *fsm.Spec) bool { return spec != nil && spec.Runtime == fsm.RuntimeGVisor }
 
-// savedOnGVisor reports whether a digest is the last save of a workspace on gVisor, or a named save of one.
-func (m *Manager) savedOnGVisor(namespace, digest string) bool {
+func hasWritableRoot(spec *fsm.Spec) bool { return spec != nil && spec.Writable }
+
+// savedBy reports whether a digest is the last save of a workspace whose spec matches, or a named save of one.
+func (m *Manager) savedBy(namespace, digest string, matches func(*fsm.Spec) bool) bool {
 	for _, w := range m.Host.State.Workspaces(namespace + "/") {
-		if w.Blob == digest && onGVisor(w.Spec()) {
+		if w.Blob == digest && matches(w.Spec()) {
 			return true
 		}
 	}
 	for _, save := range fsm.WorkspaceSaves.List(m.Host.State, namespace+"/") {
-		if save.Blob == digest && onGVisor(decodeWorkspaceSpec(save.Spec)) {
+		if save.Blob == digest && matches(decodeWorkspaceSpec(save.Spec)) {
 			return true
 		}
 	}
 	return false
+}
+
+// noteHiddenRoot warns a launch that is not writable if it starts from the save of a writable root.
+func (m *Manager) noteHiddenRoot(namespace string, l *workspace.Launch) {
+	if l.Spec.Writable || l.Create.From == "" {
+		return
+	}
+	if m.savedBy(namespace, l.Create.From, hasWritableRoot) {
+		l.Notice = workcopy.JoinNotices(l.Notice, "it lacks the changes that its source made to the system: to get them, create it with --writable and the source's other options, or fork the source")
+	}
 }
 
 // noteReplacedSpec says what a launch loses by having a spec of its own. earlier may be nil.
