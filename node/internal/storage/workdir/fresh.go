@@ -20,14 +20,7 @@ import (
 func ClearOutputs(ctx context.Context, upper *os.Root, layerDirs, declared []string) error {
 	below := openSaveLayers(layerDirs)
 	defer below.close()
-	readlink := func(name string) (string, error) {
-		for _, root := range slices.Concat([]*os.Root{upper}, below.roots) {
-			if _, err := root.Lstat(name); err == nil {
-				return root.Readlink(name)
-			}
-		}
-		return "", fs.ErrNotExist
-	}
+	readlink := readlinkIn(slices.Concat([]*os.Root{upper}, below.roots))
 	outputs := make([]savefile.Output, len(declared))
 	for i, name := range declared {
 		var err error
@@ -55,6 +48,18 @@ func ClearOutputs(ctx context.Context, upper *os.Root, layerDirs, declared []str
 		}
 	}
 	return nil
+}
+
+// readlinkIn reads each link in the first of some layers that has its name.
+func readlinkIn(roots []*os.Root) func(name string) (string, error) {
+	return func(name string) (string, error) {
+		for _, root := range roots {
+			if _, err := root.Lstat(name); err == nil {
+				return root.Readlink(name)
+			}
+		}
+		return "", fs.ErrNotExist
+	}
 }
 
 // eachOutputFile visits what belongs to some outputs, except directories. It follows no link.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/storage/workcopy/copystore"
 	"holdfast/node/worker"
@@ -25,6 +26,7 @@ func NewVolume(ctx context.Context, a *attempt.Attempt) (*sandbox.Volume, error)
 // has its outputs stored when it ends.
 func FillCopy(ctx context.Context, a *attempt.Attempt, share ShareFunc, files *copystore.Copy, upper *os.Root) error {
 	overlay := files.Overlay()
+	saved := findSavedOutputs(ctx, upper, overlay.Layers, a.Spec.Outputs)
 	if err := placeInputs(ctx, a, upper, true, &layers{share: share, copyAll: true}); err != nil {
 		return err
 	}
@@ -50,6 +52,10 @@ func FillCopy(ctx context.Context, a *attempt.Attempt, share ShareFunc, files *c
 			return
 		}
 		defer dir.Close()
+		succeeded := exit.Reason == fsm.EndExit && exit.Code == 0
+		if warning := saved.warning(ctx, dir); succeeded && warning != "" {
+			addNote(exit, warning)
+		}
 		storeOutputs(ctx, a, dir, Bytes(a.Spec)+layerBytes, exit)
 	})
 	return nil
