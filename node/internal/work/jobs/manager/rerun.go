@@ -56,6 +56,9 @@ func (m *Manager) PlanRerun(ctx context.Context, c *pipeline.Caller, j *fsm.Job,
 		return nil, p
 	}
 	warnings := keptWithOldInputs(j, rerun, req.Inputs)
+	if cmd.Unsuccessful && len(req.Inputs) == 0 { // otherwise the caller wants a new start
+		warnings = append(warnings, unusedCheckpoints(m.Host.State.View(), j, rerun)...)
+	}
 	for _, v := range rerun.MixedVolumes() {
 		warnings = append(warnings, fmt.Sprintf("tasks that are kept read version %d of volume %s, and those that run again will read version %d: use --all to run every task with that", v.Kept, v.Name, v.Next))
 	}
@@ -276,6 +279,27 @@ func keptWithOldInputs(j *fsm.Job, rerun *fsm.Rerun, inputs []client.Input) (war
 		}
 		if kept := rerun.Kept(i); kept > 0 {
 			warnings = append(warnings, fmt.Sprintf("%d task(s) of step %s keep their results from the earlier %.200q; --all runs them again too", kept, step.Name, inputs[at].Name))
+		}
+	}
+	return warnings
+}
+
+// unusedCheckpoints warns of the unsuccessful tasks whose outputs only a further attempt would resume from.
+func unusedCheckpoints(view fsm.View, j *fsm.Job, rerun *fsm.Rerun) (warnings []string) {
+	for i, step := range j.Plan.Steps {
+		if !rerun.Reopens(i) || !step.Template().Resume {
+			continue
+		}
+		var tasks []fsm.TaskID
+		for _, t := range fsm.JobTasks(view, fsm.StepRef{Job: j.ID, Step: i}, 0) {
+			files, _ := fsm.StoredFiles.Get(view, fsm.TaskFiles{Namespace: j.Plan.Namespace, Task: t.ID}.Key())
+			if t.End != fsm.Succeeded && files.Outputs != "" {
+				tasks = append(tasks, t.ID)
+			}
+		}
+		if len(tasks) > 0 {
+			warnings = append(warnings, fmt.Sprintf("%d task(s) of step %s start over, without their checkpoints: "+
+				"to continue from one, download it, as with holdfast files %s --to DIR, and submit the command with it as an --input", len(tasks), step.Name, tasks[0]))
 		}
 	}
 	return warnings
