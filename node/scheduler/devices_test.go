@@ -55,7 +55,7 @@ func TestTasksWithoutADeviceLeaveCapacityForThoseWithOne(t *testing.T) {
 		t.Errorf("planned %v, want %v", got, want)
 	}
 	large := &fsm.Shape{CPUMillis: 600}
-	want := "0 of 1 nodes fit: 1 has only 0.5 CPUs for tasks without a device, the task wants 0.6"
+	want := "0 of 1 nodes fit: 1 has only 500 CPU millis for tasks without a device, the task wants 600"
 	if got := Explain(view, large); got != want || FitsWhenIdle(view, large) {
 		t.Errorf("explained %q, want %q", got, want)
 	}

@@ -19,7 +19,7 @@ func FitsNow(view fsm.PlanView, shape *fsm.Shape) bool {
 }
 
 // Explain says for people why a task of this shape waits, as in "0 of 3 nodes
-// fit: 2 lack label zone in (a), 1 has 0.2 of 0.5 CPUs free".
+// fit: 2 lack label zone in (a), 1 has 200 of 500 CPU millis free".
 func Explain(view fsm.PlanView, shape *fsm.Shape) string {
 	if len(view.Workers) == 0 {
 		return "no node takes tasks: none is registered, or all are draining or lost"
@@ -106,11 +106,11 @@ func lacking(w *fsm.WorkerView, shape *fsm.Shape, lack fsm.Lack) string {
 	case always.Has(fsm.LackDisk):
 		return fmt.Sprintf("1 has only %s of disk, the task wants %s", size(w.Disk.TotalBytes), size(shape.DiskBytes))
 	case always.Has(fsm.LackCPU):
-		return fmt.Sprintf("1 has only %s, the task wants %s", cpus(w.TotalCPUMillis), cpuCount(int64(cpu)))
+		return fmt.Sprintf("1 has only %d CPU millis, the task wants %d", w.TotalCPUMillis, cpu)
 	case always.Has(fsm.LackMemory):
 		return fmt.Sprintf("1 has only %s of memory, the task wants %s", size(w.TotalMemoryBytes), wanted)
 	case always.Has(fsm.LackKeptCPU):
-		return fmt.Sprintf("1 has only %s for tasks without a device, the task wants %s", cpus(totalCPU), cpuCount(int64(cpu)))
+		return fmt.Sprintf("1 has only %d CPU millis for tasks without a device, the task wants %d", totalCPU, cpu)
 	case always.Has(fsm.LackKeptMemory):
 		return fmt.Sprintf("1 has only %s of memory for tasks without a device, the task wants %s", size(totalMemory), wanted)
 	case lack.Has(fsm.LackSharing):
@@ -120,7 +120,7 @@ func lacking(w *fsm.WorkerView, shape *fsm.Shape, lack fsm.Lack) string {
 		kind := free.Lacks(shape.Devices)
 		return fmt.Sprintf("1 has %d of %d %s devices free", max(free.Count(kind), 0), shape.Devices.Count(kind), kind)
 	case lack.Has(fsm.LackCPU | fsm.LackKeptCPU):
-		return fmt.Sprintf("1 has %s of %s free%s", cpuCount(max(freeCPU, 0)), cpus(int64(cpu)), besidesKept(freeCPU < w.FreeCPUMillis))
+		return fmt.Sprintf("1 has %d of %d CPU millis free%s", max(freeCPU, 0), cpu, besidesKept(freeCPU < w.FreeCPUMillis))
 	case lack.Has(fsm.LackMemory | fsm.LackKeptMemory):
 		return fmt.Sprintf("1 has %s of %s of memory free%s", size(max(freeMemory, 0)), size(int64(memory)), besidesKept(freeMemory < w.FreeMemoryBytes))
 	case lack.Has(fsm.LackDisk):
@@ -148,15 +148,6 @@ func tooFew(kind string, offered fsm.Devices, shape *fsm.Shape) string {
 }
 
 // size is a number of bytes that people can compare.
-func cpuCount(millis int64) string { return fmt.Sprint(float64(millis) / 1000) }
-
-func cpus(millis int64) string {
-	if millis == 1000 {
-		return "1 CPU"
-	}
-	return cpuCount(millis) + " CPUs"
-}
-
 func size(n int64) string {
 	if n < 1<<20 {
 		return fmt.Sprintf("%d bytes", n)

@@ -237,12 +237,12 @@ func TestExplain(t *testing.T) {
 		shape   fsm.Shape
 		want    string
 	}{
-		{"as in the comment", workers, shape, "0 of 3 nodes fit: 2 lack label zone=x, 1 has 0.2 of 0.5 CPUs free"},
+		{"as in the comment", workers, shape, "0 of 3 nodes fit: 2 lack label zone=x, 1 has 200 of 500 CPU millis free"},
 		{"one", workers[1:2], shape, "0 of 1 nodes fit: 1 lacks label zone=x"},
 		{"nobody", nil, shape, "no node takes tasks: none is registered, or all are draining or lost"},
 		{"it fits", workers, fsm.Shape{}, "3 of 3 nodes fit: it waits for tasks ahead of it"},
-		{"too large", workers[:1], fsm.Shape{CPUMillis: 9000}, "0 of 1 nodes fit: 1 has only 1 CPU, the task wants 9"},
-		{"the same twice", workers, fsm.Shape{CPUMillis: 9000}, "0 of 3 nodes fit: 3 have only 1 CPU, the task wants 9"},
+		{"too large", workers[:1], fsm.Shape{CPUMillis: 9000}, "0 of 1 nodes fit: 1 has only 1000 CPU millis, the task wants 9000"},
+		{"the same twice", workers, fsm.Shape{CPUMillis: 9000}, "0 of 3 nodes fit: 3 have only 1000 CPU millis, the task wants 9000"},
 		{"memory", workers[:1], fsm.Shape{MemoryBytes: 9000}, "0 of 1 nodes fit: 1 has only 1000 bytes of memory, the task wants 9000 bytes"},
 		{"much memory", workers[:1], fsm.Shape{MemoryBytes: 3 << 30}, "0 of 1 nodes fit: 1 has only 1000 bytes of memory, the task wants 3072 MiB"},
 		{"gVisor", workers[:1], fsm.Shape{MemoryBytes: 3 << 30, GuestKernel: true}, "0 of 1 nodes fit: 1 has only 1000 bytes of memory, the task wants 3552 MiB with gVisor's own"},

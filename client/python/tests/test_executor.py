@@ -268,7 +268,7 @@ with holdfast.Executor(flags=["-l", "{self.label}"]) as executor:
             self.executor(cpus=1000).submit(abs, 1)
             while "no node" not in printed.getvalue() and time.monotonic() < deadline:
                 time.sleep(0.1)
-        self.assertIn("the task wants 1000", printed.getvalue())
+        self.assertIn("the task wants 1000000", printed.getvalue())
 
     def test_asyncio(self) -> None:
         async def both() -> list[int]:

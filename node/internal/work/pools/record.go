@@ -89,7 +89,7 @@ func (p Pool) Misfit(s *fsm.Shape) string {
 		kind := idle.Devices.ForOneTask.Lacks(s.Devices)
 		return fmt.Sprintf("have %d %s devices, the task wants %d", idle.Devices.ForOneTask.Count(kind), kind, s.Devices.Count(kind))
 	case lack.Has(fsm.LackCPU):
-		return fmt.Sprintf("have only %g of the %g CPUs that the task wants", float64(r.CPUMillis)/1000, float64(s.CPUMillis)/1000)
+		return fmt.Sprintf("have only %d CPU millis, the task wants %d", r.CPUMillis, s.CPUMillis)
 	case lack.Has(fsm.LackMemory):
 		return fmt.Sprintf("have only %s of memory, the task wants %s", units.FormatSize(r.MemoryBytes), units.FormatSize(int64(s.ReservedBytes())))
 	case lack.Has(fsm.LackKeptCPU | fsm.LackKeptMemory):

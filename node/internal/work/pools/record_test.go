@@ -55,7 +55,7 @@ func TestEmptyPoolRemembersWhatItCannotRun(t *testing.T) {
 	shapes := map[string]*fsm.Shape{
 		"1 GiB of memory, the task wants 3 GiB": {MemoryBytes: 3 * gib},
 		"1 GiB of memory":                       {MemoryBytes: gib, GuestKernel: true},
-		"1 of the 2 CPUs":                       {CPUMillis: 2000},
+		"1000 CPU millis":                       {CPUMillis: 2000},
 		"1 GiB of disk":                         {DiskBytes: 2 * gib},
 		"lack ability gvisor":                   {Abilities: []string{"gvisor"}},
 		"lack ability disk":                     {Needs: []string{"disk"}},

@@ -15,11 +15,11 @@ func TestExplainWait(t *testing.T) {
 	}
 	small := fsm.PlanView{Workers: []fsm.WorkerView{{TotalCPUMillis: 100}}}
 	for ending, nodes := range map[string][]fsm.NodeView{
-		"the task wants 0.5": {{Registered: true, Lost: true}, {Registered: true, Node: fsm.Node{CPUMillis: 100, MemoryBytes: 1}}},
+		"the task wants 500": {{Registered: true, Lost: true}, {Registered: true, Node: fsm.Node{CPUMillis: 100, MemoryBytes: 1}}},
 
 		"(seccomp); see its log, or run 'holdfast doctor sandbox' there": {idle(fsm.MissingAbility + "seccomp")},
 
-		"wants 0.5":                           {idle("seccomp")},
+		"wants 500":                           {idle("seccomp")},
 		"cannot start sandboxes; see its log": {idle()},
 		"lists 2 more)":                       {idle(), idle(), idle()},
 	} {
