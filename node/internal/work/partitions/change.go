@@ -1,7 +1,6 @@
 package partitions
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,7 +10,7 @@ import (
 	"holdfast/node/internal/work/taskspec"
 )
 
-// CheckChange refuses a field for which the server would refuse the partition's jobs, unless the field is as it was.
+// CheckChange refuses a field for which the server would refuse all of the partition's jobs, unless the field is as it was.
 func (list entries) CheckChange(current entries) error {
 	for _, e := range list {
 		var known []string
@@ -28,6 +27,7 @@ func (list entries) CheckChange(current entries) error {
 }
 
 // faultsOfJobs asks the rules for a task about each value that a job takes from its partition.
+// It leaves out the defaults for the time and the GPUs, since a job can give its own.
 func faultsOfJobs(p client.Partition) (faults []string) {
 	try := func(field string, spec client.TaskSpec) {
 		spec.Command = []string{"sbatch"}
@@ -49,10 +49,6 @@ func faultsOfJobs(p client.Partition) (faults []string) {
 		try(fmt.Sprintf("paths: %.200q", entry), client.TaskSpec{Mounts: []client.Mount{mount}})
 	}
 	try("constraints", client.TaskSpec{Constraints: p.Constraints})
-	try("time", client.TaskSpec{Timeouts: client.Timeouts{Run: cmp.Or(p.Time, p.MaxTime)}})
 	try("grace", client.TaskSpec{Timeouts: client.Timeouts{Grace: p.Grace}})
-	if p.GPUs > 0 {
-		try("gpus", client.TaskSpec{Devices: client.Devices{"gpu": int64(p.GPUs)}})
-	}
 	return faults
 }

@@ -14,8 +14,6 @@ func TestFieldIsCheckedWhenItIsNewOrChanged(t *testing.T) {
 		`"allow_hosts":["two words"]`:                  "allow_hosts",
 		`"paths":["/proc/data"]`:                       "paths",
 		`"grace":"2h"`:                                 "grace",
-		`"time":"100000h"`:                             "time",
-		`"gpus":2000000000`:                            "gpus",
 		`"constraints":[{"key":"a\tb","op":"exists"}]`: "constraints",
 	} {
 		r := statetest.New(t)
@@ -36,6 +34,19 @@ func TestFieldIsCheckedWhenItIsNewOrChanged(t *testing.T) {
 		}
 		if _, err := check(`[{"name":"p",FIELD},{"name":"q",FIELD}]`); err == nil {
 			t.Errorf("%s is accepted in a new partition", field)
+		}
+	}
+}
+
+func TestDefaultThatAJobCanReplaceIsAccepted(t *testing.T) {
+	state := statetest.New(t).Host().State
+	for _, field := range []string{`"time":"99999h"`, `"max_time":"99999h"`, `"gpus":100`} {
+		row, err := settings.Parse(setting.Name, []byte(`[{"name":"p",`+field+`}]`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := settings.CheckChange(state, row); err != nil {
+			t.Errorf("%s: %v", field, err)
 		}
 	}
 }
