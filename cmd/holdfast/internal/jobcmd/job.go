@@ -224,7 +224,7 @@ func jobListCmd(a *cli.App) *cobra.Command {
 	}, func(l *client.JobList) {
 		columns := []string{"ID", "NAME", "STATE", "TASKS", "SUBMITTED"}
 		someWait := slices.ContainsFunc(l.Jobs, func(j client.Job) bool { return j.WaitingFor != nil })
-		if someWait {
+		if someWait && a.OutTTY { // a reason names other jobs and states, which a script's grep would match
 			columns = append(columns, "WAITS")
 		}
 		t := a.Table(columns...)
