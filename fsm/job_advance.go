@@ -94,7 +94,7 @@ func (m *machine) dueMove(j *Job, step int) (move stepMove) {
 		if move.release == 0 {
 			break
 		}
-		if _, lingers := lingeringOfRetry(m, StepRef{j.ID, step}); lingers {
+		if _, lingers := lingeringOfEarlierRun(m, j, step); lingers {
 			move.release = 0
 		}
 	}

@@ -27,6 +27,29 @@ func lingeringOfNamesake(r Reader, j *Job) (LingeringAttempt, bool) {
 	return findLingering(r, func(a LingeringAttempt) bool { return a.Namesakes == namesakes && a.Step.Job != j.ID })
 }
 
+// lingeringOfEarlierRun returns an attempt that keeps a step from creating tasks, although its conditions are met.
+func lingeringOfEarlierRun(r Reader, j *Job, step int) (LingeringAttempt, bool) {
+	if a, lingers := lingeringOfRetry(r, StepRef{j.ID, step}); lingers {
+		return a, true
+	}
+	return lingeringOfOtherTick(r, j)
+}
+
+// lingeringOfOtherTick returns an attempt of another job of the same schedule, unless its jobs may overlap.
+func lingeringOfOtherTick(r Reader, j *Job) (LingeringAttempt, bool) {
+	if j.Schedule == "" {
+		return LingeringAttempt{}, false
+	}
+	s, _ := Schedules.Get(r, j.Plan.Namespace+"/"+j.Schedule)
+	if s.Rules.Overlap == OverlapAllow {
+		return LingeringAttempt{}, false
+	}
+	return findLingering(r, func(a LingeringAttempt) bool {
+		other, _ := Jobs.Get(r, a.Step.Job.Key())
+		return other.ID != j.ID && other.Schedule == j.Schedule && other.Plan.Namespace == j.Plan.Namespace
+	})
+}
+
 // lingeringOfRetry returns an attempt of an element that is to get a new task.
 func lingeringOfRetry(r Reader, step StepRef) (LingeringAttempt, bool) {
 	return findLingering(r, func(a LingeringAttempt) bool {
@@ -52,5 +75,5 @@ func AwaitedLingering(r Reader, j *Job, step int) (a LingeringAttempt, found boo
 	if s.Start.Behind != 0 {
 		return lingeringOfNamesake(r, j)
 	}
-	return lingeringOfRetry(r, StepRef{j.ID, step})
+	return lingeringOfEarlierRun(r, j, step)
 }

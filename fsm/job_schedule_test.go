@@ -75,3 +75,35 @@ func TestTickRunsOnlyItsOwnPlan(t *testing.T) {
 		t.Errorf("the job has %d tasks", size)
 	}
 }
+
+func TestTickWaitsForALingeringAttempt(t *testing.T) {
+	for _, overlap := range []string{OverlapReplace, OverlapSkip, OverlapWait, OverlapAllow} {
+		r := newJobRig(t, Limits{})
+		r.ok(CmdCreateSchedule, Schedule{Name: "nightly", Plan: writerPlan(r, 1, nil), Rules: ScheduleRules{Overlap: overlap}, NextAt: epoch})
+		r.fireNightly("")
+		r.assign(1, 1, "w")
+		if overlap == OverlapReplace {
+			r.fireNightly("") // its job is replaced in turn
+		} else {
+			r.ok(CmdCancelJob, JobRef{1})
+		}
+		r.fireNightly("")
+		tick := r.job(r.nightly().LastJob)
+		_, awaited := AwaitedLingering(r.s, &tick, 0)
+		waits := r.firstTask(tick.ID) == 0
+		if want := overlap != OverlapAllow; waits != want || awaited != want {
+			t.Errorf("with %s: the next job waits: %t, and can say why: %t", overlap, waits, awaited)
+		}
+
+		r.ok(CmdCreateSchedule, Schedule{Name: "other", Plan: writerPlan(r, 1, nil), Rules: ScheduleRules{Overlap: overlap}})
+		other, _ := Schedules.Get(r.s, DefaultNamespace+"/other")
+		if r.firstTask(JobID(r.ok(CmdRunSchedule, other.Ref()).First)) == 0 {
+			t.Errorf("with %s: the job of another schedule waits", overlap)
+		}
+
+		r.report(1, 1, "w", AttemptResult{Reason: EndCancelled})
+		if r.firstTask(tick.ID) == 0 {
+			t.Errorf("with %s: the next job still waits after the attempt's end", overlap)
+		}
+	}
+}
