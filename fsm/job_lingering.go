@@ -2,11 +2,61 @@ package fsm
 
 // This file has which steps wait for a LingeringAttempt.
 
-// lingeringOfNeed returns an attempt that keeps a need for an end from being met.
+// maxTracedNeeds bounds the work of lingeringOfNeed, which runs for each need of each waiting step.
+const maxTracedNeeds = 256
+
+// lingeringOfNeed returns an attempt that keeps a need for an end from being met. A step is cancelled
+// without waiting for what it needs, so the search continues with the needs of cancelled steps.
 func lingeringOfNeed(r Reader, j *Job, n Need) (LingeringAttempt, bool) {
-	switch {
-	case !n.Any && !n.Failed:
+	needsEnd := n.Any || n.Failed
+	if !needsEnd || LingeringAttempts.Len(r) == 0 {
 		return LingeringAttempt{}, false
+	}
+	type jobNeed struct {
+		job  *Job
+		need Need
+	}
+	queue := []jobNeed{{j, n}}
+	traced := map[StepRef]bool{}
+	for i := 0; i < len(queue); i++ {
+		if a, lingers := lingeringOfNeeded(r, queue[i].job, queue[i].need); lingers {
+			return a, true
+		}
+		needed, steps := neededSteps(r, queue[i].job, queue[i].need)
+		for _, step := range steps {
+			ref := StepRef{needed.ID, step}
+			if needed.Steps[step].Cancelled == 0 || traced[ref] {
+				continue
+			}
+			traced[ref] = true
+			for _, earlier := range needed.Plan.Steps[step].Needs {
+				if len(queue) == maxTracedNeeds {
+					break
+				}
+				if !earlier.Started {
+					queue = append(queue, jobNeed{needed, earlier})
+				}
+			}
+		}
+	}
+	return LingeringAttempt{}, false
+}
+
+// neededSteps returns the job and the steps that a need names. A task has none.
+func neededSteps(r Reader, j *Job, n Need) (needed *Job, steps []int) {
+	if n.IsStep() {
+		return j, []int{n.Step}
+	}
+	other, _ := Jobs.Get(r, n.Job.Key())
+	for step := range other.Steps {
+		steps = append(steps, step)
+	}
+	return &other, steps
+}
+
+// lingeringOfNeeded returns an attempt of the task, step, job or element that a need names.
+func lingeringOfNeeded(r Reader, j *Job, n Need) (LingeringAttempt, bool) {
+	switch {
 	case n.Task != 0:
 		return LingeringOfTask(r, n.Task)
 	case n.IsStep():
