@@ -55,6 +55,9 @@ type Settings struct {
 	Umask       int              `json:"umask,omitempty"`
 	Limits      Limits           `json:"limits,omitzero"`
 
+	// UnaskedGPUs are those of Devices that only --exclusive has added. A step gets them only if it asks.
+	UnaskedGPUs int `json:"unasked_gpus,omitempty"`
+
 	// Links maps the targets of the mounts that stand for a link of the host to their sources.
 	Links map[string]string `json:"links,omitempty"`
 

@@ -35,11 +35,19 @@ func (s *Settings) parseStep(words []string, caller, job environ) (*step, error)
 		return nil, err
 	}
 	step.strict = true
-	return step, step.measure(env, s.resources(job))
+	return step, step.measure(env, s.resources(job), s.askedGPUs(job, step.tasks))
 }
 
-// measure sets what the step uses and holds.
-func (s *step) measure(env environ, job resources) error {
+// askedGPUs applies the job's own request to a step of some tasks. It takes the node's variables.
+func (s *Settings) askedGPUs(job environ, tasks int) int {
+	if perTask := deviceCounts(gpuList(job["SLURM_GPUS_PER_TASK"]))["gpu"]; perTask > 0 {
+		return tasks * int(perTask)
+	}
+	return int(s.Devices["gpu"]) - s.UnaskedGPUs
+}
+
+// measure sets what the step uses and holds. It gets defaultGPUs if it names none.
+func (s *step) measure(env environ, job resources, defaultGPUs int) error {
 	if s.given.has("exclusive") && s.given.has("overlap") {
 		return reject("--exclusive and --overlap are mutually exclusive")
 	}
@@ -49,7 +57,7 @@ func (s *step) measure(env environ, job resources) error {
 	} else if s.given.has("exact") || s.given.has("exclusive") || env.has("SLURM_EXACT") || env.has("SLURM_EXCLUSIVE") {
 		s.uses.cpus = min(s.tasks, job.cpus) // since 22.05, sbatch's --cpus-per-task does not count
 	}
-	s.uses.gpus = s.countGPUs(env, job.gpus)
+	s.uses.gpus = s.countGPUs(env, defaultGPUs)
 	if s.uses.gpus > job.gpus {
 		return reject("the step asks for %d GPU(s), and the job has %d: ask sbatch for them too, with --gres", s.uses.gpus, job.gpus)
 	}
@@ -73,7 +81,7 @@ func (s *step) measure(env environ, job resources) error {
 }
 
 // countGPUs follows the first request that names any, even if that is in a variable and a later one is an option.
-func (s *step) countGPUs(env environ, all int) int {
+func (s *step) countGPUs(env environ, fallback int) int {
 	count := func(option, variable string) int { return s.gpuOption(option, env[variable]) }
 	gres := cmp.Or(s.given["gres"], env["SLURM_GRES"])
 	if strings.EqualFold(gres, "none") {
@@ -82,7 +90,7 @@ func (s *step) countGPUs(env environ, all int) int {
 	ofGres, named := deviceCounts(gres)["gpu"]
 	gpus := cmp.Or(int(min(ofGres, 1<<20)), count("gpus-per-node", "SLURM_GPUS_PER_NODE"), s.tasks*count("gpus-per-task", "SLURM_GPUS_PER_TASK"), count("gpus", "SLURM_GPUS"))
 	if gpus == 0 && !named && !s.given.has("gpus") {
-		return all
+		return fallback
 	}
 	return gpus
 }

@@ -151,3 +151,19 @@ func TestStepSeesItsGPUsByTheNamesOfItsJob(t *testing.T) {
 		t.Errorf("got %v", env)
 	}
 }
+
+// The expected values are those of Slurm 22.05.
+func TestStepOfAnExclusiveJobGetsTheGPUsThatItsJobAskedFor(t *testing.T) {
+	for _, c := range []struct {
+		unasked int
+		options string
+		want    int
+	}{{1, "-n1", 1}, {1, "-n2", 1}, {1, "--gres=gpu:2", 2}, {2, "-n1", 0}, {2, "--gpus=1", 1}} {
+		settings, job := strictSettings, strictJob("")
+		settings.UnaskedGPUs = c.unasked
+		s, err := settings.parseStep(strings.Fields(c.options+" fit"), job, job)
+		if err != nil || s.holds.gpus != c.want {
+			t.Errorf("%+v: got %+v, %v", c, s, err)
+		}
+	}
+}

@@ -53,6 +53,7 @@ func (b *builder) takeAllGPUs() {
 	}
 	if least > asked {
 		b.step.Devices["gpu"], b.env["SLURM_GPUS_ON_NODE"] = least, itoa(least)
+		b.settings.UnaskedGPUs = int(least - asked)
 	}
 	if someHaveMore {
 		b.cautions = append(b.cautions, fmt.Sprintf("--exclusive gives the job %d GPUs, and some of its possible nodes have more: ask for them with --gpus", max(asked, least)))
