@@ -18,6 +18,18 @@ const (
 		SLURM_NTASKS_PER_NODE:ntasks-per-node= SLURM_OPEN_MODE:open-mode= SLURM_PARTITION:partition= SLURM_QOS:qos= SLURM_SIGNAL:signal= SLURM_WCKEY:wckey=`
 )
 
+// inputNames returns the variables that configure srun, apart from those that name its job.
+func inputNames() []string {
+	names := []string{"SLURM_EXACT", "SLURM_WAIT"} // only a step reads these
+	for entry := range strings.FieldsSeq(stepInputs + " " + jobInputs) {
+		name, _, _ := strings.Cut(entry, ":")
+		if !strings.HasPrefix(name, "SLURM_JOB_") {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // Input is an option that a variable gives to Slurm's srun.
 type Input struct {
 	Variable, Option string

@@ -30,7 +30,7 @@ func joinJob() error {
 		return err
 	}
 	caller.adopt()
-	env := jobEnviron().withSubmitters(append(strings.Split(string(submitters), "\x00"), caller.Environ...))
+	env := jobEnviron().forJoined(strings.Split(string(submitters), "\x00"), caller.Environ)
 	delete(env, joinVariable)
 	env[joinedVariable] = "1"
 	if record.Deadline != 0 {
@@ -45,6 +45,18 @@ func joinJob() error {
 	}
 	const srun = Dir + "/bin/srun"
 	return syscall.Exec(srun, append([]string{srun}, caller.Arguments...), env.list())
+}
+
+// forJoined returns the variables of an srun that joins the job. As in Slurm, only its caller's give it options.
+func (e environ) forJoined(submitters, callers []string) environ {
+	env, own := e.withSubmitters(slices.Concat(submitters, callers)), parseEnviron(callers)
+	for _, name := range inputNames() {
+		delete(env, name)
+		if own.has(name) {
+			env[name] = own[name]
+		}
+	}
+	return env
 }
 
 // hasJoined reports whether this process belongs to a step that was started from outside the job.

@@ -30,7 +30,6 @@ func (c *Caller) Step() (*supervisor.Payload, error) {
 			words = append(words, Option{Name: o.Name, Value: o.Value}.String())
 		}
 	}
-	// As in Slurm, only the caller's variables give a default, and not those of the job.
 	tasks := cmp.Or(c.Options.Value("ntasks"), c.Options.Value("ntasks-per-node"))
 	switch {
 	case c.Options.Has("pty") && number(tasks) > 1:
@@ -38,8 +37,6 @@ func (c *Caller) Step() (*supervisor.Payload, error) {
 	case tasks != "":
 	case c.Options.Has("pty"):
 		words = append(words, "--ntasks=1")
-	default:
-		words = append(words, "--ntasks="+cmp.Or(c.variable("SLURM_NTASKS"), c.variable("SLURM_NPROCS"), c.variable("SLURM_NTASKS_PER_NODE"), "1"))
 	}
 	p := &supervisor.Payload{Arguments: slices.Concat(words, []string{"--"}, c.Command)}
 	p.Umask, p.Limits = c.Umask, c.Limits
@@ -52,15 +49,6 @@ func (c *Caller) Step() (*supervisor.Payload, error) {
 	}
 	p.Environ = append(p.Environ, "PWD="+c.Dir)
 	return p, nil
-}
-
-func (c *Caller) variable(name string) string {
-	for _, variable := range c.Environ {
-		if value, found := strings.CutPrefix(variable, name+"="); found {
-			return value
-		}
-	}
-	return ""
 }
 
 // AllocationOptions returns the options of salloc's job: those of its SALLOC_ variables, and then the given ones.

@@ -8,8 +8,8 @@ import (
 
 func TestStepFromOutside(t *testing.T) {
 	for _, c := range []struct{ line, variable, want string }{
-		{"--jobid 7 -l fit -n 2", "", "--label --ntasks=1 -- fit -n 2"},
-		{"--job=x fit", "SLURM_NTASKS=4", "--job-name=x --ntasks=4 -- fit"},
+		{"--jobid 7 -l fit -n 2", "", "--label -- fit -n 2"},
+		{"--job=x fit", "SLURM_NTASKS=4", "--job-name=x -- fit"},
 		{"-n2 fit", "SLURM_NTASKS=4", "--ntasks=2 -- fit"},
 		{"--overlap --pty bash", "SLURM_NTASKS=4", "--overlap --pty --ntasks=1 -- bash"},
 		{"-n2 --pty bash", "", ""},
