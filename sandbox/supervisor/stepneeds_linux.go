@@ -30,12 +30,24 @@ func (s *Settings) parseStep(words []string, caller, job environ) (*step, error)
 	}
 	env := maps.Clone(caller) // those of a step describe only its own part
 	env["SLURM_CPUS_ON_NODE"], env["CUDA_VISIBLE_DEVICES"] = job["SLURM_CPUS_ON_NODE"], job["SLURM_JOB_GPUS"]
-	step, err := parseStep(withInputs(words, caller, true), env, s.Devices)
+	step, err := parseStep(withTasksForCPUs(withInputs(words, caller, true), env), env, s.Devices)
 	if err != nil {
 		return nil, err
 	}
 	step.strict = true
 	return step, step.measure(env, s.resources(job), s.askedGPUs(job, step.tasks))
+}
+
+// withTasksForCPUs fills the job's CPUs with tasks, if a step names the CPUs of each and nothing gives their number.
+func withTasksForCPUs(words []string, env environ) []string {
+	given, _, _ := readOptions(words) // parseStep reports the error
+	counted := cmp.Or(given["ntasks"], given["ntasks-per-node"], env["SLURM_NTASKS"], env["SLURM_NPROCS"], env["SLURM_NTASKS_PER_NODE"]) != ""
+	each := number(cmp.Or(given["cpus-per-task"], env["SRUN_CPUS_PER_TASK"]))
+	if counted || each < 1 || given.has("pty") {
+		return words
+	}
+	tasks := max(1, number(env["SLURM_CPUS_ON_NODE"])/each)
+	return append([]string{"--ntasks=" + strconv.Itoa(tasks)}, words...)
 }
 
 // askedGPUs applies the job's own request to a step of some tasks. It takes the node's variables.

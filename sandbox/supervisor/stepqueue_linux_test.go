@@ -90,7 +90,7 @@ func TestStrictStepsStartWhenTheyFit(t *testing.T) {
 			due = q.remove(turns[c[0]])
 		} else {
 			options, nested := strings.CutPrefix(c[1], "nested")
-			caller := strictJob("SLURM_MEM_PER_NODE=300")
+			caller := strictJob("SLURM_MEM_PER_NODE=300 SLURM_NTASKS=1")
 			if nested {
 				caller[stepMark(turns["driver"].number)] = "1"
 			}
@@ -164,6 +164,25 @@ func TestStepOfAnExclusiveJobGetsTheGPUsThatItsJobAskedFor(t *testing.T) {
 		s, err := settings.parseStep(strings.Fields(c.options+" fit"), job, job)
 		if err != nil || s.holds.gpus != c.want {
 			t.Errorf("%+v: got %+v, %v", c, s, err)
+		}
+	}
+}
+
+// The strict values are those of Slurm 22.05, except that a terminal has one task.
+func TestStepWithOnlyCPUsPerTaskFillsItsJob(t *testing.T) {
+	for _, c := range []struct {
+		variables, options string
+		strict             int
+	}{
+		{"", "-c2", 2}, {"", "-c1 --exclusive", 4}, {"", "-c3", 1}, {"SRUN_CPUS_PER_TASK=2", "", 2},
+		{"SLURM_CPUS_PER_TASK=2", "", 1}, {"SLURM_NTASKS=1", "-c2", 1}, {"", "-n1 -c2", 1}, {"", "-c2 --pty", 1},
+	} {
+		for strict, want := range map[bool]int{true: c.strict, false: 1} {
+			settings, job := Settings{Strict: strict}, strictJob(c.variables)
+			s, err := settings.parseStep(strings.Fields(c.options+" fit"), job, job)
+			if err != nil || s.tasks != want {
+				t.Errorf("%+v, strict %t: got %+v, %v", c, strict, s, err)
+			}
 		}
 	}
 }

@@ -62,6 +62,18 @@ func (b *builder) takeAllGPUs() {
 
 func gpusForOneJob(n client.PartitionNode) int64 { return n.Devices["gpu"] - n.SharedGPUSlots }
 
+// countTasksByCPUs fills the job of an srun that names the CPUs of each task, but not their number.
+func (b *builder) countTasksByCPUs(cpusPerTask int64) {
+	fills := b.isStep() && b.Options.Has("cpus-per-task") && !b.Options.Has("ntasks", "ntasks-per-node", "gpus-per-task", "pty")
+	if !fills || !b.partition.Strict {
+		return
+	}
+	b.tasks = b.cpus / cpusPerTask
+	for _, name := range []string{"SLURM_NTASKS", "SLURM_NPROCS", "SLURM_TASKS_PER_NODE"} {
+		b.env[name] = itoa(b.tasks)
+	}
+}
+
 // countSlots lets mpirun fill the CPUs of a job that names no number of tasks.
 func (b *builder) countSlots(cpusPerTask int64) {
 	slots := b.cpus / cpusPerTask

@@ -171,6 +171,7 @@ func (b *builder) chooseCPUs() {
 		b.cpus = max(b.cpus, b.least(func(n client.PartitionNode) int64 { return n.CPUMillis / 1000 }))
 		b.takeAllGPUs()
 	}
+	b.countTasksByCPUs(perTask)
 	b.countSlots(perTask)
 	b.step.Resources.CPUMillis = int(min(b.cpus, 1<<20)) * 1000
 	b.step.Resources.PIDs = int(min(basePIDs+pidsPerCPU*b.cpus, 1<<20))
