@@ -88,3 +88,12 @@ func (b *builder) countSlots(cpusPerTask int64) {
 		b.env["SLURM_TASKS_PER_NODE"] = itoa(slots)
 	}
 }
+
+// correctCPUsPerTask overrides the variable that a job without --cpus-per-task inherits, as from the shell of salloc.
+func (b *builder) correctCPUsPerTask(exported []string) {
+	const name = "SLURM_CPUS_PER_TASK"
+	inherited := slices.ContainsFunc(exported, func(variable string) bool { return strings.HasPrefix(variable, name+"=") })
+	if inherited && b.partition.Strict && !b.Interactive {
+		b.env[name] = "1"
+	}
+}

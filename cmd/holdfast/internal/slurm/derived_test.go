@@ -71,3 +71,19 @@ func TestMemoryVariableYieldsToAnOption(t *testing.T) {
 		}
 	}
 }
+
+func TestStrictJobCorrectsInheritedCPUsPerTask(t *testing.T) {
+	for _, c := range []struct {
+		directive string
+		strict    bool
+		want      string
+	}{{"-n 2", true, "1"}, {"-c 2", true, "2"}, {"-n 2", false, ""}} {
+		s, _ := submission("#SBATCH -p gpu " + c.directive)
+		s.Cluster.Partitions[1].Strict = c.strict
+		s.Environ = append(s.Environ, "SLURM_CPUS_PER_TASK=3")
+		job, _, err := s.Job()
+		if err != nil || job.Steps[0].Env["SLURM_CPUS_PER_TASK"] != c.want {
+			t.Errorf("%+v: got %+v, %v", c, job, err)
+		}
+	}
+}

@@ -49,6 +49,7 @@ func (b *builder) pack() {
 	p.Preemptible, p.Devices, p.Grace = b.step.Preemptible, b.step.Devices, time.Duration(b.step.Timeouts.Grace)
 	p.SlurmRules, p.Strict = b.partition.SlurmRules, b.partition.Strict
 	b.slurm.Strict = b.partition.Strict
+	b.correctCPUsPerTask(p.Environ)
 	b.checkSearchPath(p.Environ)
 	if zone := b.partition.TimeZone; zone != "" {
 		b.env["TZ"] = zone // after exported, so that the submitter's takes precedence
