@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,19 +41,26 @@ func signalStep(name string, step int) error {
 	return err
 }
 
-// cancelOwnSteps is scancel, if that names only steps of this strict job.
+// cancelOwnSteps is scancel, if that names only steps of this strict job, or sends the job itself a signal.
 func cancelOwnSteps(args []string, env environ) (handled bool, err error) {
 	settings, err := readSettings()
 	if err != nil || !settings.Strict {
 		return false, nil
 	}
 	name, steps := "KILL", []int(nil)
+	var whole, batch, full bool
 	for i := 0; i < len(args); i++ {
 		job, step, _ := strings.Cut(args[i], ".")
 		n, err := strconv.ParseUint(step, 10, 31)
 		switch word := args[i]; {
 		case err == nil && env.isThisJob(job):
 			steps = append(steps, int(n))
+		case env.isThisJob(word):
+			whole = true
+		case word == "-b" || word == "--batch":
+			batch = true
+		case word == "-f" || word == "--full":
+			full = true
 		case (word == "-s" || word == "--signal") && i+1 < len(args):
 			i++
 			name = args[i]
@@ -63,7 +71,13 @@ func cancelOwnSteps(args []string, env environ) (handled bool, err error) {
 		}
 	}
 	name = strings.TrimPrefix(cmp.Or(unix.SignalName(syscall.Signal(number(name))), strings.ToUpper(name)), "SIG")
-	if len(steps) == 0 || unix.SignalNum("SIG"+name) == 0 {
+	switch {
+	case unix.SignalNum("SIG"+name) == 0:
+		return false, nil
+	case whole && len(steps) == 0 && name != "KILL":
+		signalOwnJob(name, batch, full, env)
+		return true, nil
+	case whole || batch || full || len(steps) == 0:
 		return false, nil
 	}
 	var failures []error
@@ -75,6 +89,30 @@ func cancelOwnSteps(args []string, env environ) (handled bool, err error) {
 		failures = append(failures, err)
 	}
 	return true, errors.Join(failures...)
+}
+
+// signalOwnJob takes scancel's --batch and --full, and the node's variables.
+func signalOwnJob(name string, batch, full bool, job environ) {
+	caller := parseEnviron(os.Environ())
+	if !job.passesCancelFilters(caller) {
+		return
+	}
+	isOn := func(variable string) bool {
+		return strings.EqualFold(caller[variable], "t") || strings.EqualFold(caller[variable], "true")
+	}
+	target := "steps"
+	switch {
+	case full || isOn("SCANCEL_FULL"):
+		target = "all"
+	case batch || isOn("SCANCEL_BATCH"):
+		target = "batch"
+	}
+	signal.Ignore(unix.SignalNum("SIG" + name)) // this process may be among the targets
+	_, script := awaitSupervisor()
+	sent := send(name, target, script)
+	if !sent {
+		fmt.Fprintln(os.Stderr, "scancel: warning: the job has no step from srun to signal: use --batch or --full")
+	}
 }
 
 // serveSignal takes the process that waits for the response, a step's number and a signal's name.
