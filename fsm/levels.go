@@ -341,3 +341,6 @@ const ReusedUIDLevel = 13
 
 // HiddenDirsLevel is the feature level of HiddenDirs.
 const HiddenDirsLevel = 13
+
+// TTLRuleLevel is the feature level of UpdateWorkspace.TTLRule.
+const TTLRuleLevel = 13

@@ -226,10 +226,33 @@ type UpdateWorkspace struct {
 
 	StayStopped TaskID `cbor:"53,keyasint,omitempty"` // its user has stopped this task, which its node had put to sleep
 	Evicted     bool   `cbor:"54,keyasint,omitempty"` // see WorkspaceState.EvictedAt
+
+	TTLRule TTLRule `cbor:"740,keyasint,omitempty"`
+}
+
+// TTLRule says when an update's TTL takes effect. It keeps a request from undoing one that was committed just before it.
+type TTLRule uint8
+
+// The rules.
+const (
+	TTLAlways   TTLRule = iota
+	TTLReplaces         // only if the workspace has a deadline
+	TTLExtends          // only if it has an earlier one
+)
+
+// allows reports whether a TTL that begins now takes the place of a deadline, which is 0 for none.
+func (r TTLRule) allows(ttl time.Duration, deadline, now int64) bool {
+	switch r {
+	case TTLReplaces:
+		return deadline != 0
+	case TTLExtends:
+		return deadline != 0 && deadline < now+int64(ttl)
+	}
+	return true
 }
 
 func (c *UpdateWorkspace) featureLevel() uint32 {
-	return max(levelIf(c.StayStopped != 0 || c.Evicted, SleepLevel), c.Options.level())
+	return max(levelIf(c.StayStopped != 0 || c.Evicted, SleepLevel), levelIf(c.TTLRule != TTLAlways, TTLRuleLevel), c.Options.level())
 }
 
 func (c *UpdateWorkspace) validate() error { return c.Options.Validate() }
@@ -256,7 +279,11 @@ var CmdUpdateWorkspace = DefineCommand(171, "update_workspace", WorkspaceLevel, 
 		state.EvictedAt = tx.Now()
 		noteLoss(tx, &state.Losses.ProcessesAt, state.Memory.Image() == "" && !state.Recoverable)
 	}
-	c.Options.apply(&state, tx.Now())
+	options := c.Options
+	if options.TTL != nil && !c.TTLRule.allows(*options.TTL, w.DeadlineAt(tx.Now()), tx.Now()) {
+		options.TTL = nil
+	}
+	options.apply(&state, tx.Now())
 	WorkspaceStates.Put(tx, state)
 	return Result{}
 })

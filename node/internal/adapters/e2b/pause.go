@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/fsm"
+	"holdfast/node/internal/work/sessions"
 )
 
 // resumeTries allows for a pause and another caller's resume to come in between.
@@ -159,6 +161,18 @@ func (c *call) afterPause(ctx context.Context, id string) (*client.Workspace, er
 	}
 }
 
+// isBeingSaved reports whether a pause has removed a sandbox's deadline, and waits for its stop.
+func (c *call) isBeingSaved(w *client.Workspace) bool {
+	end, _ := fsm.WorkspaceEnds.Get(c.host.State, c.Caller.Namespace+"/"+w.Name)
+	return w.Deadline == nil && end.Reason == fsm.StopRequested && end.Task.String() == w.Task
+}
+
+func withTTLRule(ctx context.Context, rule fsm.TTLRule) context.Context {
+	options := sessions.OptionsOf(ctx)
+	options.TTLRule = rule
+	return sessions.WithOptions(ctx, options)
+}
+
 // wouldExtend reports whether a timeout that begins now lets a sandbox run for longer.
 func (c *call) wouldExtend(w *client.Workspace, timeout *client.Duration) bool {
 	return c.paused(w) || c.endsWithin(w, timeout)
@@ -172,7 +186,7 @@ func (c *call) startFor(ctx context.Context, seen *client.Workspace, timeout *cl
 	if c.wouldExtend(seen, timeout) {
 		start.TTL = timeout
 	}
-	w, err := c.API.StartWorkspace(ctx, seen.Name, start)
+	w, err := c.API.StartWorkspace(withTTLRule(ctx, fsm.TTLExtends), seen.Name, start)
 	if err != nil || w.Unchanged || w.Deadline != nil {
 		return w, err
 	}

@@ -102,6 +102,43 @@ func TestPauseOutlastsItsCaller(t *testing.T) {
 	}
 }
 
+func TestSetTimeoutDuringAPauseSetsNoDeadline(t *testing.T) {
+	r := newRig(t)
+	spec, _ := fsm.Marshal(fsm.Spec{Command: []string{"x"}, Workspace: "box", Durable: true})
+	submission := fsm.Submission{Shape: fsm.Shape{CPUMillis: 100, MemoryBytes: 64 << 20}, Spec: spec}
+	task := r.state.Must(fsm.CmdStartWorkspace, fsm.StartWorkspace{Create: fsm.CreateWorkspace{Name: "box", Owner: "ann", IdleTimeout: time.Hour, Task: submission}}).First
+	r.box.Task = task.String()
+	r.handle(updateRoute, r.update)
+	const route, body = "POST /sandboxes/box/timeout", `{"timeout":600}`
+	r.expect(r.control(route, body), "204 ") // as after a start through the workspace API
+	r.expectTimeout(10 * time.Minute)
+
+	r.box.Deadline = nil
+	r.state.Must(fsm.CmdExplainStop, fsm.ExplainStop{Key: "default/box", Task: task, Reason: fsm.StopRequested, By: "ann"})
+	r.expect(r.control(route, body), "404 ", "is paused")
+	if r.box.Deadline != nil {
+		t.Errorf("it will be deleted at %v", r.box.Deadline)
+	}
+}
+
+func TestTimeoutsYieldToAConcurrentChange(t *testing.T) {
+	for route, want := range map[string]fsm.TTLRule{"timeout": fsm.TTLReplaces, "connect": fsm.TTLExtends} {
+		r := newRig(t)
+		r.setDeadline(new(client.Duration(time.Minute)))
+		var got fsm.TTLRule
+		noteRule := func(req *http.Request) any {
+			got = sessions.OptionsOf(req.Context()).TTLRule
+			return r.box
+		}
+		r.handle(updateRoute, noteRule)
+		r.handle(startRoute, noteRule)
+		r.control("POST /sandboxes/box/"+route, `{"timeout":600}`)
+		if got != want {
+			t.Errorf("%s has the rule %d, want %d", route, got, want)
+		}
+	}
+}
+
 func TestRefusedPauseKeepsTheTimeout(t *testing.T) {
 	r := newRig(t)
 	r.setDeadline(new(client.Duration(time.Hour)))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"holdfast/client"
+	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/work/workspace"
 )
@@ -142,12 +143,16 @@ func (c *call) setTimeout(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	w, err := c.find(ctx)
+	// A paused sandbox that got a deadline would count as running, and be deleted at that time.
+	w, err := c.afterPause(ctx, c.r.PathValue("id"))
 	if err != nil {
 		return nil, err
 	}
-	if c.paused(w) {
+	if c.paused(w) || c.isBeingSaved(w) {
 		return nil, refuse(http.StatusNotFound, "sandbox "+w.Name+" is paused: Sandbox.connect resumes it with a timeout")
+	}
+	if w.Deadline != nil { // a pause may remove it first
+		ctx = withTTLRule(ctx, fsm.TTLReplaces)
 	}
 	_, err = c.API.UpdateWorkspace(ctx, w.Name, client.WorkspaceOptions{TTL: timeout})
 	return nil, err

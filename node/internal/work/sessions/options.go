@@ -39,6 +39,8 @@ type Options struct {
 	AwaitSync func(context.Context) error
 	// OneCommand gives a new workspace fsm.Spec.OneCommand, once the cluster can.
 	OneCommand bool
+	// TTLRule is that of a request which changes a workspace without restarting it, once the cluster can.
+	TTLRule fsm.TTLRule
 	// ListCommands lists tasks with fsm.Filter.ByCommand.
 	ListCommands bool
 }

@@ -8,6 +8,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/problem"
+	"holdfast/node/internal/work/sessions"
 	"holdfast/node/internal/work/workspace"
 )
 
@@ -108,6 +109,9 @@ func (m *Manager) changeWorkspace(ctx context.Context, c *Request, key string, w
 	cmd := fsm.UpdateWorkspace{Key: w.Key(), CreatedAt: w.CreatedAt, Options: workspaceOptions(o, f), Dismiss: dismiss}
 	if p := f.Problem(); p != nil {
 		return nil, p
+	}
+	if m.Record(w).Level >= fsm.TTLRuleLevel {
+		cmd.TTLRule = sessions.OptionsOf(ctx).TTLRule
 	}
 	if _, err := c.ProposeChange(ctx, fsm.CmdUpdateWorkspace, key, cmd); err != nil {
 		return nil, err
