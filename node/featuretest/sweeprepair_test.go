@@ -89,7 +89,7 @@ func sweepRepairs(t *testing.T, team sweepTeam) {
 	s := mcpConnect(t, team.n, team.token(t, "submitter"), "")
 	s.createForTest(team, mcpJSON{"workspace": "cities"})
 	submit := func(args mcpJSON, fails string) any {
-		args["command"] = mcpShell(`echo "$HOLDFAST_ARRAY_LINE" >f; case $HOLDFAST_ARRAY_LINE in ` + fails + `) exit 1;; esac`)
+		args["command"] = mcpShell(`echo "$HOLDFAST_ARRAY_LINE" >f; echo $HOLDFAST_ARRAY_INDEX/$HOLDFAST_ARRAY_SIZE; case $HOLDFAST_ARRAY_LINE in ` + fails + `) exit 1;; esac`)
 		args["outputs"] = []string{"f"}
 		id := s.want("submit_task", args, "ok: ")["task_id"]
 		s.awaitSweep(id)
@@ -114,6 +114,7 @@ func sweepRepairs(t *testing.T, team sweepTeam) {
 	second := submit(mcpJSON{"retry_of": first}, "Берн")
 	gather(second, `"first_file":"/work/all/0004-_end_/f"`, "already held the directories of 2 items", "none of them")
 	third := submit(mcpJSON{"retry_of": second}, "none")
+	s.awaitSweep(third, `"output":"3/4\n"`)
 	gather(third, `"first_file":"/work/all/0003-_/f"`)
 	s.sh("cities", "ls -A all; cat all/*/f", `"stdout":"0001-_\n0002-_\n0003-_\n0004-_end_\nОсло\nРим\nБерн\n`+strings.Repeat("я", 150)+` \"end\"\n\n"`)
 

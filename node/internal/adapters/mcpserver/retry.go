@@ -1,6 +1,7 @@
 package mcpserver
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -49,6 +50,16 @@ func (c *call) findJob(sweep string) fsm.Job {
 	id, _ := fsm.ParseJobID(sweep) // the API has returned it
 	job, _ := fsm.Jobs.Get(c.host.State, id.Key())
 	return job
+}
+
+// wholeSize returns the HOLDFAST_ARRAY_SIZE of a sweep's items.
+func (c *call) wholeSize(sweep string) string {
+	job := c.findJob(sweep)
+	size := 0
+	for i := range job.Plan.Steps { // it has one, unless it has just been deleted
+		size += job.Plan.Steps[i].Size()
+	}
+	return cmp.Or(labelsOfSweep(&job)[jobs.WholeSizeLabel], strconv.Itoa(size))
 }
 
 // retriesOf returns an owner's sweeps that repair one, oldest first. Whoever may see one of them may see all.

@@ -164,6 +164,7 @@ func (c *call) submitSweep(ctx context.Context, spec client.TaskSpec, a submitTa
 		step.Lines = a.Items
 	} else {
 		setLabel(&step.TaskSpec, retryLabel, a.RetryOf)
+		setLabel(&step.TaskSpec, jobs.WholeSizeLabel, c.wholeSize(a.RetryOf))
 		if err := c.setRetriedItems(ctx, &step, retried); err != nil {
 			return submitReport{}, err
 		}

@@ -42,7 +42,7 @@ func setEnvironment(ctx context.Context, a *attempt.Attempt) error {
 	}
 	if e.ArraySize > 0 {
 		a.SetEnv("HOLDFAST_ARRAY_INDEX", strconv.FormatInt(e.Index, 10))
-		a.SetEnv("HOLDFAST_ARRAY_SIZE", strconv.Itoa(e.ArraySize))
+		a.SetEnv("HOLDFAST_ARRAY_SIZE", arraySize(a.Spec))
 	}
 	if !e.HasLine {
 		return nil
@@ -50,6 +50,19 @@ func setEnvironment(ctx context.Context, a *attempt.Attempt) error {
 	line, err := fetchLine.Call(ctx, a, struct{}{})
 	a.SetEnv("HOLDFAST_ARRAY_LINE", line)
 	return err
+}
+
+// WholeSizeLabel is on an array that runs a part of another again. It has the size of the first, so that
+// a command which divides its work by HOLDFAST_ARRAY_SIZE gets the same share under the same index.
+const WholeSizeLabel = "holdfast.whole-size"
+
+func arraySize(spec *fsm.Spec) string {
+	for _, label := range spec.Shape.Labels {
+		if label.Key == WholeSizeLabel {
+			return label.Value
+		}
+	}
+	return strconv.Itoa(spec.Element.ArraySize)
 }
 
 // findStep returns a step of a job in a namespace. Its error fails the attempt.
