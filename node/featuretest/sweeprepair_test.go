@@ -248,7 +248,7 @@ func commandOutputsAreReadable(t *testing.T, team sweepTeam) {
 	s.createForTest(team, mcpJSON{"workspace": "target"})
 	r := s.want("run_command", mcpJSON{
 		"template": "project", "name": "made", "outputs": []string{"out", "/work/one", "logs/*.txt", "absent", "*.none", "data"},
-		"command": mcpShell("mkdir out logs; echo a >out/a; echo b >one; echo c >logs/0.tmp; ln logs/0.tmp logs/c.txt; echo d >other; echo done"),
+		"command": mcpShell("mkdir out logs; echo a >out/a; echo b >one; echo c >logs/0.tmp; ln logs/0.tmp logs/c.txt; echo d >other; ln -s ../one out/near; ln -s ../other out/far; echo done"),
 	}, `"exit_code":0`, `"workspace":"run-`, "did not create the output absent", "already has files in output data")
 	id := r["listed_task_id"]
 	s.want("list_tasks", mcpJSON{"name": "made"}, fmt.Sprintf(`"task_id":%q`, id))
@@ -259,8 +259,17 @@ func commandOutputsAreReadable(t *testing.T, team sweepTeam) {
 	s.want("read_output", mcpJSON{"task_id": id, "file": "other"}, "error: ", "not among")
 	s.want("workspace_stop", mcpJSON{"workspace": r["workspace"]}, "ok: ")
 	gather := mcpJSON{"workspace": "target", "outputs_of": id, "directory": "got"}
-	s.want("workspace_write_files", gather, `ok: {"files_written":4`, "did not create the outputs absent, *.none")
+	s.want("workspace_write_files", gather, `ok: {"files_written":5`, "did not create the outputs absent, *.none", "left out: out/far.")
+	s.sh("target", "cd got/out; ls; cat near", `"stdout":"a\nnear\nb\n"`)
 	s.sh("target", "cd got; grep -r . . | sort", `"stdout":"./data/name:project\n./logs/c.txt:c\n./one:b\n./out/a:a\n"`)
+
+	stopped := s.want("run_command", mcpJSON{
+		"template": "project", "outputs": []string{"part"}, "wait_seconds": 0, "command": mcpShell(`trap "exit 0" TERM; touch part; sleep 600 & wait`),
+	}, `"state":"running"`)
+	s.sh(stopped["workspace"].(string), "until [ -e part ]; do sleep 0.05; done", `"exit_code":0`)
+	s.want("workspace_stop", mcpJSON{"workspace": stopped["workspace"]}, "ok: ")
+	s.want("workspace_write_files", mcpJSON{"workspace": "target", "outputs_of": stopped["listed_task_id"]}, "ok: ", "may have incomplete files")
+	s.want("workspace_delete", mcpJSON{"workspace": stopped["workspace"]}, "ok: ")
 
 	stranger := mcpConnect(t, team.n, team.token(t, "submitter"), "")
 	stranger.createForTest(team, mcpJSON{"workspace": "elsewhere"})

@@ -164,9 +164,12 @@ func (c *collector) copyCommand(ctx context.Context, t *client.Task) error {
 	if command.State != fsm.Succeeded {
 		c.warn("Task %s did not succeed, so its files may be incomplete.", t.ID)
 	}
+	if command.State == fsm.Succeeded && command.Result.Message != "" {
+		c.warn("Task %s may have incomplete files: %s.", t.ID, command.Result.Message)
+	}
 	var missing []string
 	for _, output := range outputs.declared {
-		found, err := c.copyOutput(ctx, outputs.workspace, output)
+		found, err := c.copyOutput(ctx, outputs, output)
 		if err != nil {
 			return fmt.Errorf("only %d files were copied, because of output %.200q: %w", c.Written, output, err)
 		}
@@ -184,17 +187,24 @@ func (c *collector) copyCommand(ctx context.Context, t *client.Task) error {
 }
 
 // copyOutput copies a path or a pattern of another workspace.
-func (c *collector) copyOutput(ctx context.Context, source, output string) (found bool, _ error) {
-	if !blob.IsPattern(output) {
-		return c.copyPath(ctx, source, output, nil)
-	}
-	matches, err := blob.Matcher(output)
+func (c *collector) copyOutput(ctx context.Context, outputs commandOutputs, output string) (found bool, _ error) {
+	isOutput, err := blob.Matcher(outputs.declared...)
 	if err != nil {
 		return false, err
 	}
-	filter := &tarFilter{keeps: matches}
-	if _, err := c.copyPath(ctx, source, savefile.PatternTop(output), filter); err != nil {
+	source, top := outputs.workspace, output
+	filter := &tarFilter{keeps: func(string) bool { return true }, reaches: isOutput}
+	if blob.IsPattern(output) {
+		top = savefile.PatternTop(output)
+		if filter.keeps, err = blob.Matcher(output); err != nil {
+			return false, err
+		}
+	}
+	if _, err := c.copyPath(ctx, source, top, filter); err != nil {
 		return false, err
+	}
+	if len(filter.strays) > 0 {
+		c.warn("These links lead out of the outputs or are absolute, and were left out: %s. read_output follows a link to a file.", nameSome(filter.strays))
 	}
 	for _, name := range filter.unlinked {
 		if _, err := c.copyPath(ctx, source, name, nil); err != nil {
