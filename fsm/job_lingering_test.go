@@ -113,3 +113,27 @@ func TestRestoredTaskWaitsForItsCancelledAttempt(t *testing.T) {
 		t.Error("it does not start once that has ended")
 	}
 }
+
+func TestRestoredElementWaitsForItsLaterRetry(t *testing.T) {
+	r := newJobRig(t, Limits{})
+	r.ok(CmdSubmitJob, SubmitJob{Plan: writerPlan(r, 1, nil)})
+	r.assign(1, 1, "n1")
+	backup := r.backUp()
+	r.report(1, 1, "n1", AttemptResult{Reason: EndExit, ExitCode: 1})
+	r.advanceJobs()
+	r.ok(CmdRerunJob, RerunJob{ID: 1, Unsuccessful: true})
+	r.advanceJobs()
+	retry := r.firstTask(1)
+	if retry == 1 || !r.assign(retry, 1, "w") {
+		t.Fatalf("the retry %s has not started", retry)
+	}
+	r.restoreWith(backup, RestoreOptions{})
+	r.reload()
+	if r.assign(1, 2, "n1") {
+		t.Fatal("it starts beside its retry")
+	}
+	r.report(retry, 1, "w", AttemptResult{Reason: EndCancelled})
+	if !r.assign(1, 2, "n1") {
+		t.Error("it does not start once that has ended")
+	}
+}

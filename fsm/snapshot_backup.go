@@ -183,17 +183,30 @@ func (m *machine) graftLingering(own *machine) {
 		}
 	}
 	for a := range LingeringAttempts.Scan(m, "", "") {
-		t := m.tasks.get(a.Task)
-		a.Requeued = t != nil && t.state == Queued
+		a.Delays = m.requeuedFor(a)
 		LingeringAttempts.Put(m, a)
-		if !a.Requeued {
+		t := m.tasks.get(a.Delays)
+		if t == nil {
 			continue
 		}
 		t.stopping++
-		t.attempt = max(t.attempt, a.Attempt)
+		if t.id == a.Task {
+			t.attempt = max(t.attempt, a.Attempt)
+		}
 		if t.ready {
 			m.leaveLine(t)
 		}
 		m.setTimer(t)
 	}
+}
+
+// requeuedFor returns the queued task that repeats an attempt's work, or 0. A retry
+// gives a job's element a new task, so the backup may have an earlier one.
+func (m *machine) requeuedFor(a LingeringAttempt) TaskID {
+	for _, id := range []TaskID{a.Task, FindJobTask(m, a.Step, a.Position).ID} {
+		if t := m.tasks.get(id); t != nil && t.state == Queued {
+			return id
+		}
+	}
+	return 0
 }

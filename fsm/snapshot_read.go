@@ -152,7 +152,7 @@ func (m *machine) link() error {
 		}
 	}
 	for a := range LingeringAttempts.Scan(m, "", "") {
-		if t := m.tasks.get(a.Task); a.Requeued && t != nil {
+		if t := m.tasks.get(a.Delays); t != nil {
 			t.stopping++
 		}
 	}

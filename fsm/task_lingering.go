@@ -22,8 +22,8 @@ type LingeringAttempt struct {
 	Position  int      `cbor:"7,keyasint,omitempty"`
 	Namesakes [32]byte `cbor:"8,keyasint,omitzero"` // see namesakesOf
 
-	// Requeued means that a restore has queued its task again. It then counts in task.stopping.
-	Requeued bool `cbor:"9,keyasint,omitempty"`
+	// Delays is the task that a restore has queued for the same work. The attempt counts in its task.stopping.
+	Delays TaskID `cbor:"9,keyasint,omitempty"`
 }
 
 func lingeringKey(id TaskID, attempt uint32) string { return sortableKey(uint64(id), uint64(attempt)) }
@@ -77,7 +77,7 @@ func (m *machine) endLingering(ended Assignment) {
 		return
 	}
 	LingeringAttempts.Delete(m, LingeringAttempts.Key(a))
-	if t := m.tasks.get(a.Task); a.Requeued && t != nil {
+	if t := m.tasks.get(a.Delays); t != nil {
 		m.noteStopped(t)
 	}
 }
@@ -106,6 +106,11 @@ func LingeringOfTask(r Reader, id TaskID) (LingeringAttempt, bool) {
 		return LingeringAttempt{}, false
 	}
 	return attempts[0], true
+}
+
+// LingeringBefore returns an attempt for which a restored task waits.
+func LingeringBefore(r Reader, id TaskID) (LingeringAttempt, bool) {
+	return findLingering(r, func(a LingeringAttempt) bool { return a.Delays == id })
 }
 
 // ExpireLingering is the leader's, for the attempts whose tolerance has passed.

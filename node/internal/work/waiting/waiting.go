@@ -122,7 +122,7 @@ func missingContent(h *feature.Host, task *fsm.TaskView) *client.WaitReason {
 
 // earlierAttempt is the reason of a task that is not ready because of its last attempt.
 func earlierAttempt(h *feature.Host, task *fsm.TaskView) *client.WaitReason {
-	if a, lingers := fsm.LingeringOfTask(h.State, task.ID); lingers && a.Requeued {
+	if a, lingers := fsm.LingeringBefore(h.State, task.ID); lingers {
 		return reason(client.WaitStopping, display.NodeName(h.State, a.Node), "%s", ExplainLingering(h.State, a))
 	}
 	if task.RetryAt == 0 || task.Result == nil {
