@@ -59,11 +59,11 @@ func (n *Node) drain(ctx context.Context) {
 	// Registered anew, without capacity: nothing is assigned here any more,
 	// and a drain by an operator is not touched.
 	if n.isolates.Load() {
+		n.work.Go(func() { n.storeResultsAsTheyCome(n.ctx) })
 		short, cancel := context.WithTimeout(ctx, transferPatience)
 		if err := n.register(short); err != nil {
 			n.log.Warn("could not yet tell the cluster that this node is draining", "error", err)
 			n.work.Go(func() { _ = n.register(n.ctx) }) // it tells who refuses; else it ends with the node
-			n.work.Go(func() { n.storeResultsAsTheyCome(n.ctx) })
 		}
 		cancel()
 	}

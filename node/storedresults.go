@@ -41,13 +41,18 @@ type storedResults struct {
 	writing sync.Mutex // held while this incarnation stores its own
 }
 
-// storeResultsAsTheyCome keeps the file current while a stopping node waits for a leader, since it may be killed before it gives up.
+// storeResultsAsTheyCome keeps the file current while a node stops, since it may be killed before it gives up. The leader
+// can go at any time, so the sign of that is a result which has waited for a whole round.
 func (n *Node) storeResultsAsTheyCome(ctx context.Context) {
-	for stored := 0; ctx.Err() == nil; {
-		if count := len(n.worker.Unreported()); count != stored {
-			stored = count
+	var seen, stored []string
+	for ctx.Err() == nil {
+		waiting := tasksOf(n.worker.Unreported())
+		isStuck := len(waiting) > 0 && slices.Contains(seen, waiting[0]) // the oldest
+		if isStuck && !slices.Equal(waiting, stored) {
+			stored = waiting
 			n.storeResults()
 		}
+		seen = waiting
 		select {
 		case <-ctx.Done():
 		case <-time.After(time.Second):

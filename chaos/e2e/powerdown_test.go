@@ -18,14 +18,21 @@ import (
 func TestResultOutlastsAPowerDown(t *testing.T) {
 	suite.Mark(t, suite.Cluster)
 	t.Parallel()
-	t.Run("the worker ends by itself", func(t *testing.T) { checkPowerDown(t, "2s", false) })
-	t.Run("it is killed while it waits for a leader", func(t *testing.T) { checkPowerDown(t, "10m", true) })
+	t.Run("the worker ends by itself", func(t *testing.T) { checkPowerDown(t, powerDown{drain: "2s"}) })
+	t.Run("it is killed while it waits for a leader", func(t *testing.T) { checkPowerDown(t, powerDown{drain: "10m", killed: true}) })
+	t.Run("the leader goes while it stops", func(t *testing.T) { checkPowerDown(t, powerDown{drain: "10m", killed: true, workerFirst: true}) })
 }
 
-func checkPowerDown(t *testing.T, drain string, killed bool) {
+type powerDown struct {
+	drain       string
+	killed      bool // the worker does not get the time to end by itself
+	workerFirst bool // it begins to stop while there is a leader
+}
+
+func checkPowerDown(t *testing.T, how powerDown) {
 	t.Parallel()
 	ctx := bounded(t)
-	c := start(t, ctx, cluster.Options{Nodes: 1, Env: []string{"HOLDFAST_DRAIN=" + drain}})
+	c := start(t, ctx, cluster.Options{Nodes: 1, Env: []string{"HOLDFAST_DRAIN=" + how.drain}})
 	server, cl, l := c.Nodes[0], dial(t, c), newLedger(t)
 	worker, err := c.GrowWorker(ctx)
 	if err != nil {
@@ -45,16 +52,31 @@ func checkPowerDown(t *testing.T, drain string, killed bool) {
 			return err
 		})
 	}
+	stopWorker := func() {
+		if err := worker.Signal(syscall.SIGTERM); err != nil {
+			t.Fatal(err)
+		}
+	}
 	awaitEffects(1)
+	if how.workerFirst {
+		stopWorker()
+		until(t, ctx, "the worker to offer nothing", func(ctx context.Context) error {
+			node, err := cl.Node(ctx, worker.ID)
+			if err == nil && node.CPUMillis > 0 {
+				err = errors.New("it takes tasks")
+			}
+			return err
+		})
+	}
 	kill(t, server)
 	if err := os.WriteFile(filepath.Join(l.dir, "go"), nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	awaitEffects(2)
-	if err := worker.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
+	if !how.workerFirst {
+		stopWorker()
 	}
-	if killed {
+	if how.killed {
 		until(t, ctx, "the result to be stored", func(context.Context) error {
 			_, err := os.Stat(filepath.Join(worker.Dir, "results"))
 			return err
