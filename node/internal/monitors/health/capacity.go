@@ -29,11 +29,12 @@ func (n node) suits(s *fsm.Shape) bool {
 }
 
 // workBlocked leaves out work that no node suits at all, which is its submitter's to correct.
+// A retiring node does not count: it cannot be opened, and its devices pass to its successor once they are free.
 func workBlocked(f *facts, _ Viewer) *client.ClusterProblem {
 	blocked := slices.DeleteFunc(slices.Clone(f.queued), func(s *fsm.Shape) bool {
 		return slices.ContainsFunc(f.nodes, func(n node) bool { return !n.Closed() && n.suits(s) })
 	})
-	names := f.nodesWhere(func(n node) bool { return slices.ContainsFunc(blocked, n.suits) })
+	names := f.nodesWhere(func(n node) bool { return !n.Retiring && slices.ContainsFunc(blocked, n.suits) })
 	if len(names) > 0 {
 		return &client.ClusterProblem{
 			Summary:  fmt.Sprintf("Queued work cannot start, because every node that could run it is drained or cordoned: %s.", list(names, len(names))),

@@ -22,6 +22,10 @@ func TestWorkIsBlockedOnlyWithoutAnOpenNode(t *testing.T) {
 	if p := workBlocked(f, seesAll); p == nil || !slices.Equal(p.Subjects, []string{"w"}) {
 		t.Errorf("work for the cordoned node: %+v", p)
 	}
+	f.nodes[3].Retiring = true
+	if p := workBlocked(f, seesAll); p != nil {
+		t.Errorf("work for what a replaced worker still holds: %+v", p)
+	}
 	for i := range f.nodes {
 		f.nodes[i].CPUMillis = 0
 	}
