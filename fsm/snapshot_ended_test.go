@@ -218,3 +218,20 @@ func TestKeptWorkMountsTheVolumeThatItHad(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreNamesADeletedJobThatHadNoTasks(t *testing.T) {
+	r := newJobRig(t, Limits{})
+	r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(r.step("main", 1))})
+	r.ok(CmdSubmitJob, SubmitJob{Plan: planOf(r.step("dependent", 1, Need{Job: 1}))})
+	backup := r.backUp()
+	r.ok(CmdCancelJob, JobRef{2})
+	r.advanceJobs()
+	r.ok(CmdDeleteJob, JobRef{2})
+	keepEnded := RestoreOptions{KeepEnded: true}
+	if again := namesOf(r.restoreWith(backup, keepEnded).Changes, "jobs", EffectRerun); len(again) != 0 {
+		t.Errorf("the first restore runs %v again", again)
+	}
+	if again := namesOf(r.restoreWith(backup, keepEnded).Changes, "jobs", EffectRerun); len(again) != 1 {
+		t.Errorf("the second restore revives the job, and names %v", again)
+	}
+}

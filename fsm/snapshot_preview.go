@@ -89,15 +89,15 @@ func (s *State) merge(r io.Reader, o RestoreOptions) (*machine, RestoreOutcome, 
 	if err := s.graft(m, o, &outcome); err != nil {
 		return nil, RestoreOutcome{}, err
 	}
-	outcome.Changes = s.changesTo(m, backup)
+	outcome.Changes = s.changesTo(m, backup, !outcome.UnknownHistory)
 	return m, outcome, nil
 }
 
-func (s *State) changesTo(m *machine, backup View) []RestoreChange {
+func (s *State) changesTo(m *machine, backup View, ownHistory bool) []RestoreChange {
 	var p restorePreview
 	s.mu.RLock()
 	own, before := s.m.tables, s.m.cluster
-	p.compareJobs(s.m, m)
+	p.compareJobs(s.m, m, ownHistory)
 	p.compareTasks(s.m, m)
 	s.mu.RUnlock()
 	if before.Policy != m.cluster.Policy {
@@ -149,10 +149,15 @@ func (p *restorePreview) compareTasks(own, merged *machine) {
 	})
 }
 
-// compareJobs names the jobs of which some work is done again.
-func (p *restorePreview) compareJobs(own, merged *machine) {
+// compareJobs names the jobs of which some work is done again. That includes a job which this
+// cluster once had and has deleted, since nothing says how far it got.
+func (p *restorePreview) compareJobs(own, merged *machine, ownHistory bool) {
+	ledger, _ := jobLedgers.Get(own, jobLedgerKey)
 	for a := range activeJobs.Scan(merged, "", "") {
-		if j, _ := Jobs.Get(merged, a.ID.Key()); runsAgain(&j, own, merged) {
+		j, _ := Jobs.Get(merged, a.ID.Key())
+		_, retained := Jobs.Get(own, a.ID.Key())
+		isGone := ownHistory && !retained && a.ID <= ledger.Last
+		if isGone || runsAgain(&j, own, merged) {
 			p.note("jobs", EffectRerun, j.label())
 		}
 	}
