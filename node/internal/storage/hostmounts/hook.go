@@ -54,6 +54,7 @@ func Hook(ctx context.Context, a *attempt.Attempt) error {
 		return err
 	}
 	p.watch(a, mounts)
+	warnOfUnseen(a, mounts)
 	return nil
 }
 
