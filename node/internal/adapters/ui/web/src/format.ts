@@ -105,3 +105,9 @@ export const commandLine = (argv: string[] = []): string =>
 /** Spells out the characters that change the direction of text, with which a name could pass for another. */
 export const plain = (text: string): string =>
   text.replace(/\p{Bidi_Control}/gu, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
+
+/** The server's reason why work waits, with CPUs instead of the thousandths that programs read there. */
+export const waitReason = (text: string): string =>
+  text.replace(/(\d+ of )?\d+ CPU millis(( for tasks without a device)?, the task wants \d+)?/g, (amounts) =>
+    amounts.replace(/\d+/g, (millis) => String(Number(millis) / 1000)).replace("CPU millis", "CPUs"),
+  );

@@ -56,6 +56,14 @@ test("lists say why a task waits", async () => {
   assertNoErrors();
 });
 
+test("a reason counts in CPUs", async () => {
+  const { id } = await admin("POST", "tasks", { ...shell("huge", "true"), resources: { cpu_millis: 200_500 } });
+  await visit(page, "queue");
+  await see(page, /huge.*has only [\d.]+ CPUs, the task wants 200\.5/, "tr");
+  await admin("POST", `tasks/${id}/cancel`);
+  assertNoErrors();
+});
+
 test("the queue of a full cluster, for an operator and a tenant", async () => {
   const submit = (namespace: string, cpus: number, tasks: number, preemptible = false) => {
     const resources = { cpu_millis: 1000 * cpus, memory_bytes: (preemptible ? 160 : 512) << 20 };

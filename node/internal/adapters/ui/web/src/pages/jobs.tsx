@@ -6,7 +6,7 @@ import { Failure } from "../components/failure";
 import type { Field } from "../components/form";
 import { Graph, Progress, stepName } from "../components/graph";
 import { Filters, filterValues, isFiltered, Pager, searchField, Table } from "../components/table";
-import { bytes, count, duration, number, preempted } from "../format";
+import { bytes, count, duration, number, preempted, waitReason } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
@@ -74,8 +74,8 @@ export function Jobs() {
                     <>
                       <Badge of={shownState(j)} />
                       {j.waiting_for && (
-                        <small class="clip" title={j.waiting_for.text}>
-                          {j.waiting_for.text}
+                        <small class="clip" title={waitReason(j.waiting_for.text)}>
+                          {waitReason(j.waiting_for.text)}
                         </small>
                       )}
                     </>

@@ -20,6 +20,7 @@ import {
   preempted,
   runtimeName,
   toSeconds,
+  waitReason,
   words,
 } from "../format";
 import { useLive } from "../live";
@@ -82,7 +83,7 @@ export const stateAndReason = (t: Task) => (
         <Badge of="no node fits" />
       </>
     )}
-    {t.waiting && <small>{t.waiting}</small>}
+    {t.waiting && <small>{waitReason(t.waiting)}</small>}
   </>
 );
 
@@ -249,7 +250,7 @@ export function TaskPage({ id }: { id: string }) {
           <>
             {t.waiting && (
               <Notice>
-                <strong>Why it waits:</strong> {t.waiting}
+                <strong>Why it waits:</strong> {waitReason(t.waiting)}
               </Notice>
             )}
             {t.retry_at && (

@@ -5,7 +5,7 @@ import { Ask, Button } from "../components/dialog";
 import { nameField } from "../components/form";
 import { Terminal } from "../components/terminal";
 import { LiveUsage } from "../components/usage";
-import { duration, labelList, limitList, runtimeName, toSeconds } from "../format";
+import { duration, labelList, limitList, runtimeName, toSeconds, waitReason } from "../format";
 import { useLive } from "../live";
 import { change } from "../mfa";
 import { Name } from "../names";
@@ -124,7 +124,7 @@ function Body({ workspace: w }: { workspace: Workspace }) {
     <>
       {w.waiting && (
         <Notice>
-          <strong>Why it waits:</strong> {w.waiting}
+          <strong>Why it waits:</strong> {waitReason(w.waiting)}
         </Notice>
       )}
       {w.notice && <Notice tone={w.state === "stopped" ? "info" : "warn"}>{w.notice}</Notice>}
