@@ -37,6 +37,7 @@ func (s *Service) Invite(ctx context.Context, c *pipeline.Caller, req client.Inv
 		}
 		a.Revision, a.CreatedAt = old.Revision, old.CreatedAt
 		a.HostAccount, a.ExtraHostGroups = old.HostAccount, old.ExtraHostGroups
+		a.HostBoundAt, a.HostSuspension = old.HostBoundAt, old.HostSuspension
 	}
 	if err := s.apply(ctx, c, a, client.UserUpdate{Role: &req.Role, Groups: &req.Groups, RequireMFA: new(!req.OptionalMFA)}); err != nil {
 		return out, err
