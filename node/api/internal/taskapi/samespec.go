@@ -8,8 +8,8 @@ import (
 )
 
 // repeatsSpec reports whether a retry has the spec that its first try stored. Some defaults depend on
-// the feature level, which can rise between the two.
-func repeatsSpec(stored, retried []byte) bool {
+// the feature level or on the namespace's quota, which can change between the two.
+func repeatsSpec(state fsm.Reader, stored, retried []byte) bool {
 	if bytes.Equal(stored, retried) {
 		return true
 	}
@@ -26,6 +26,10 @@ func repeatsSpec(stored, retried []byte) bool {
 	if first.Shape.Devices != "" { // the defaults for GPUs also depend on the nodes
 		again.Shape.CPUMillis, again.Shape.MemoryBytes, again.MaxCPUMillis = first.Shape.CPUMillis, first.Shape.MemoryBytes, first.MaxCPUMillis
 		again.Shape.OtherGPUs, again.PIDs = first.Shape.OtherGPUs, first.PIDs
+	}
+	n, _ := fsm.FindNamespace(state, fsm.NamespaceName(again.Shape.Namespace))
+	if most := n.Quota.MaxTimeout; most != 0 && again.Shape.RunTimeout == most { // the default
+		again.Shape.RunTimeout = first.Shape.RunTimeout
 	}
 	return reflect.DeepEqual(first, again)
 }

@@ -26,7 +26,7 @@ func TestRetryAcrossAnUpgradeIsTheSameSubmission(t *testing.T) {
 		"another placement": {encode("true", fsm.Pack, 1000), false},
 		"another limit":     {encode("true", fsm.Auto, 0), false},
 	} {
-		if repeatsSpec(c.stored, retried) != c.same {
+		if repeatsSpec(fsm.New(fsm.Limits{}), c.stored, retried) != c.same {
 			t.Errorf("%s: want %t", name, c.same)
 		}
 	}

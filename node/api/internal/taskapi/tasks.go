@@ -90,7 +90,7 @@ func (s *Routes) sameTasks(r fsm.Result, subs []fsm.Submission) *problem.Error {
 	same := int(r.Count) == len(subs)
 	for i := range subs {
 		v, ok := s.backendState().Task(r.First + fsm.TaskID(i))
-		same = same && (!ok || repeatsSpec(v.SpecBytes, subs[i].Spec))
+		same = same && (!ok || repeatsSpec(s.state, v.SpecBytes, subs[i].Spec))
 	}
 	if same {
 		return nil
