@@ -86,6 +86,8 @@ type failures struct {
 	endings []string // in order of appearance
 	counts  map[string]int
 	flags   string // of job retry, to raise the limits that one step's tasks reached
+	// exceeded is the namespace's longest timeout, if flags go beyond it and the caller may not.
+	exceeded time.Duration
 }
 
 func (f failures) String() string {
@@ -125,9 +127,16 @@ func surveyFailures(ctx context.Context, cl *client.Client, j *client.Job) failu
 		if err != nil {
 			break
 		}
-		if failed.Spec != nil {
-			step, f.flags = t.Step, f.flags+" "+flag+" "+raisedLimit(flag, failed.Spec)
+		if failed.Spec == nil {
+			continue
 		}
+		var value string
+		if flag == "--timeout" {
+			value, f.exceeded = raisedTimeout(ctx, cl, j.Namespace, time.Duration(failed.Spec.Timeouts.Run))
+		} else {
+			value = raisedLimit(flag, failed.Spec)
+		}
+		step, f.flags = t.Step, f.flags+" "+flag+" "+value
 	}
 	// The other steps may have higher limits, which they must keep.
 	if step != "" && len(j.Steps) > 1 {
@@ -136,12 +145,37 @@ func surveyFailures(ctx context.Context, cl *client.Client, j *client.Job) failu
 	return f
 }
 
-// raisedLimit returns twice a task's limit, as the value of its flag.
+// raisedTimeout returns twice a task's timeout, or its namespace's longest if that is in between.
+// It also returns that limit if the caller would need an operator to go beyond it.
+func raisedTimeout(ctx context.Context, cl *client.Client, namespace string, before time.Duration) (value string, exceeded time.Duration) {
+	raised := 2 * before
+	most := longestTimeout(ctx, cl, namespace)
+	if before < most {
+		raised = min(raised, most)
+	} else if most != 0 && !cli.May(ctx, cl, "override-job") {
+		exceeded = most
+	}
+	return raised.String(), exceeded
+}
+
+// longestTimeout returns a namespace's --max-timeout, or 0 if it has none or cannot be read.
+func longestTimeout(ctx context.Context, cl *client.Client, namespace string) time.Duration {
+	list, err := cl.Namespaces(ctx)
+	if err != nil {
+		return 0
+	}
+	for _, n := range list.Namespaces {
+		if n.Name == namespace && n.Quota.MaxTimeout != nil {
+			return time.Duration(*n.Quota.MaxTimeout)
+		}
+	}
+	return 0
+}
+
+// raisedLimit returns twice a task's memory or disk, as the value of its flag.
 func raisedLimit(flag string, spec *client.TaskSpec) string {
 	bytes := spec.Resources.MemoryBytes
 	switch {
-	case flag == "--timeout":
-		return (2 * time.Duration(spec.Timeouts.Run)).String()
 	case flag == "--memory":
 		bytes *= 2
 	case spec.DiskBytes > 0:
@@ -179,6 +213,7 @@ func unmetNeeds(j *client.Job, s client.JobStep) (unmet []client.UnmetNeed) {
 func nextCommands(ctx context.Context, cl *client.Client, j *client.Job, f failures) string {
 	const mostJobs = 8
 	var commands []string
+	lead := "Then"
 	seen, stuck := map[string]bool{j.ID: true}, ""
 	var retry func(j *client.Job, f failures)
 	retry = func(j *client.Job, f failures) {
@@ -198,9 +233,12 @@ func nextCommands(ctx context.Context, cl *client.Client, j *client.Job, f failu
 			}
 		}
 		commands = append(commands, "holdfast job retry "+j.ID+f.flags)
+		if f.exceeded != 0 {
+			lead = fmt.Sprintf("Namespace %s allows a timeout of at most %v. Shorten the tasks, or ask an operator to run", cli.Clean(j.Namespace), f.exceeded)
+		}
 	}
 	if retry(j, f); stuck != "" {
 		return stuck
 	}
-	return fmt.Sprintf("Then: %s && holdfast attach %s", strings.Join(commands, " && "), j.ID)
+	return fmt.Sprintf("%s: %s && holdfast attach %s", lead, strings.Join(commands, " && "), j.ID)
 }

@@ -25,6 +25,7 @@ func (m *Manager) Usage(ctx context.Context, c *pipeline.Caller, j *fsm.Job, wit
 	defer cancel()
 	line := newTimeline(j.SubmittedAt, cmp.Or(j.FinishedAt, m.Host.ClusterTime().UnixNano()))
 	var slow slowest
+	namespace, _ := fsm.FindNamespace(m.Host.State, j.Plan.Namespace)
 	for i := range j.Plan.Steps {
 		step := &j.Plan.Steps[i]
 		var meter stepMeter
@@ -54,6 +55,7 @@ func (m *Manager) Usage(ctx context.Context, c *pipeline.Caller, j *fsm.Job, wit
 			}
 		}
 		usage := meter.usage(step, j.Steps[i].State == fsm.Succeeded && !out.Partial)
+		capSuggestedTimeout(&usage, client.Duration(namespace.Quota.MaxTimeout))
 		if longest.TaskView != nil {
 			usage.LongestTask, usage.LongestName = longest.ID.String(), m.taskLabel(ctx, j, step, longest.position)
 		}
@@ -147,6 +149,17 @@ func (s *stepMeter) usage(step *fsm.StepPlan, complete bool) client.StepUsage {
 		out.SuggestedBatch = suggestedBatch
 	}
 	return out
+}
+
+// capSuggestedTimeout keeps a suggestion within the namespace's longest timeout, if it has one.
+func capSuggestedTimeout(u *client.StepUsage, most client.Duration) {
+	switch {
+	case most == 0:
+	case u.Timeout >= most:
+		u.SuggestedTimeout = 0
+	default:
+		u.SuggestedTimeout = min(u.SuggestedTimeout, most)
+	}
 }
 
 // A sandbox takes about 5 ms of CPU time, so batches matter only for many commands that take little more.
