@@ -128,10 +128,10 @@ func (a *App) Hint(err error) string {
 			"--addr or HOLDFAST_ADDR alone does not use the current profile; add --profile NAME to use that profile's CA.\n" + proxyTrustHint
 	case client.IsUnauthenticated(err):
 		return "Give a valid token: HOLDFAST_TOKEN, --token-file, or 'holdfast config set PROFILE --token-file FILE'."
-	case client.HasCode(err, client.CodeGrantDenied):
+	case client.HasCode(err, client.CodeGrantDenied) && !refusesHostAccount(err):
 		return "'holdfast policy show' prints the rules, if you have a cluster-wide role."
 	case client.IsForbidden(err):
-		return "An admin can create a token with another role: 'holdfast token create --role ROLE'."
+		return "" // the server names the role to ask for, if one would help
 	case client.IsOverloaded(err):
 		return "The cluster is at its limit; try again later, or raise the limit."
 	case client.HasCode(err, client.CodeWorkerSilent):
@@ -142,6 +142,12 @@ func (a *App) Hint(err error) string {
 		return "Check that the nodes are running and a majority of the voters is up; 'holdfast config show' prints the addresses used."
 	}
 	return ""
+}
+
+// refusesHostAccount reports whether a user's binding, and not the policy, has caused a refusal.
+func refusesHostAccount(err error) bool {
+	p, ok := errors.AsType[*client.Problem](err)
+	return ok && len(p.Errors) == 1 && strings.HasSuffix(p.Errors[0].Location, "host_account")
 }
 
 func lacksLeader(err error) bool {

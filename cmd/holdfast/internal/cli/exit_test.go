@@ -15,3 +15,21 @@ func TestOnlyAMissingLeaderGetsAdviceAboutVoters(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyThePolicysRefusalGetsAHint(t *testing.T) {
+	refusal := func(code, location string) error {
+		return &client.Problem{Type: client.ProblemPrefix + code, Status: 403, Errors: []client.ProblemField{{Location: location}}}
+	}
+	for name, err := range map[string]error{
+		"a lock or a scope":     refusal(client.CodeForbidden, ""),
+		"a task's host account": refusal(client.CodeGrantDenied, "body.host_account"),
+		"a step's host account": refusal(client.CodeGrantDenied, "body.steps[1].host_account"),
+	} {
+		if hint := new(App).Hint(err); hint != "" {
+			t.Errorf("%s: %q", name, hint)
+		}
+	}
+	if hint := new(App).Hint(refusal(client.CodeGrantDenied, "body.mounts[0]")); !strings.Contains(hint, "policy show") {
+		t.Errorf("a mount: %q", hint)
+	}
+}
