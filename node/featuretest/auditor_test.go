@@ -1,7 +1,10 @@
 package featuretest
 
 import (
+	"bytes"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -99,4 +102,39 @@ func TestCommandLogIsInNoReadGroup(t *testing.T) {
 	scopes := &client.TokenRestrictions{Scopes: []string{"*:read"}}
 	reader := accessMust(n.Admin.CreateToken(t.Context(), client.TokenRequest{Role: "admin", Restrictions: scopes}))(t)
 	loginWant(t, client.CodeForbidden, loginErr(n.Client(t, reader.Secret).Events(t.Context(), client.EventQuery{Commands: true})))
+}
+
+func TestAuditLogShowsLocksAndTheOptionsOfRestores(t *testing.T) {
+	suite.Mark(t, suite.Cluster)
+	t.Parallel()
+	n, ctx := nodetest.Start(t, 1)[0], t.Context()
+	step := client.StepSpec{TaskSpec: client.TaskSpec{Name: "wait", Command: []string{"sleep", "600"}}}
+	job := accessMust(n.Admin.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{step}}))(t)
+	for _, update := range []client.JobUpdate{{Held: new(true)}, {Held: new(true), Lock: true}, {Held: new(false)}} {
+		accessMust(n.Admin.UpdateJob(ctx, job.ID, update))(t)
+	}
+	accessMust(n.Admin.CancelJob(ctx, job.ID))(t)
+	var snapshot bytes.Buffer
+	accessMust(n.Admin.SnapshotSave(ctx, &snapshot))(t)
+	for _, options := range []client.RestoreOptions{{KeepRevoked: true}, {KeepRevoked: true, KeepEnded: true}} {
+		accessMust(n.Admin.SnapshotRestoreWith(ctx, bytes.NewReader(snapshot.Bytes()), options))(t)
+	}
+	n.Stop(t)
+
+	var log []byte
+	for _, file := range accessMust(filepath.Glob(filepath.Join(n.Config.Data, "audit", "*.jsonl")))(t) {
+		log = append(log, accessMust(os.ReadFile(file))(t)...)
+	}
+	record := func(action, target string) string { return fmt.Sprintf(`"action":%q,"target":%q`, action, target) }
+	for _, want := range []string{
+		record("update-job", job.ID),
+		record("update-job", job.ID+` {"held":true,"lock":true}`),
+		record("update-job", job.ID+` {"held":false}`),
+		record("restore-snapshot", "keep_revoked=true"),
+		record("restore-snapshot", "keep_revoked=true keep_ended=true"),
+	} {
+		if !bytes.Contains(log, []byte(want)) {
+			t.Errorf("no record has %s", want)
+		}
+	}
 }

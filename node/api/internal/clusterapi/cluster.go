@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 
 	"holdfast/client"
 	"holdfast/node/api/internal/core"
@@ -130,6 +131,18 @@ type RestoreParams struct {
 	KeepEnded   bool `query:"keep_ended" doc:"Keep this cluster's results of the tasks and jobs that have ended since the snapshot, instead of running them again"`
 }
 
+// auditTarget names the options that are set.
+func (p RestoreParams) auditTarget() string {
+	var set []string
+	if p.KeepRevoked {
+		set = append(set, "keep_revoked=true")
+	}
+	if p.KeepEnded {
+		set = append(set, "keep_ended=true")
+	}
+	return strings.Join(set, " ")
+}
+
 type restoreInput struct {
 	core.Keyed
 	RestoreParams
@@ -150,6 +163,7 @@ func (s *Routes) restore(ctx context.Context, c *core.Call, r io.Reader, params 
 }
 
 func (s *Routes) restoreSnapshot(ctx context.Context, c *core.Call, in *restoreInput) (*core.Written, error) {
+	c.Target = in.auditTarget()
 	body := c.IdleBody(s.limits.StreamIdle)
 	limited := http.MaxBytesReader(c.W, io.NopCloser(body), s.limits.MaxSnapshotBody)
 	report, err := s.restore(ctx, c, limited, in.RestoreParams)

@@ -2,6 +2,7 @@ package jobapi
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 
 	"holdfast/client"
@@ -30,6 +31,12 @@ func (s *Routes) updateJob(ctx context.Context, c *core.Call, in *jobBodyInput) 
 	j, err := s.ownJob(ctx, c, in.ID)
 	if err != nil {
 		return nil, err
+	}
+	mayChangeLocks := req.Lock || len(j.Locks) > 0
+	if mayChangeLocks {
+		changes, _ := json.Marshal(req) // it was decoded from JSON
+		// Only the audit record gets them: changedJob reads the job's ID from c.Target.
+		defer func() { c.Target += " " + string(changes) }()
 	}
 	cmd, err := s.manager.PlanUpdate(c.Caller, &j, &req)
 	if err != nil {
