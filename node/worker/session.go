@@ -270,12 +270,13 @@ func (w *Worker) nextReport(s *session) *protocol.Report {
 		return nil
 	}
 	s.seq++
-	s.report = append([]*attempt(nil), w.unreported[:n]...)
-	report := &protocol.Report{Seq: s.seq, Reports: make([]fsm.AttemptReport, n)}
-	for i, a := range s.report {
-		report.Reports[i] = a.report()
+	reports := make([]fsm.AttemptReport, n)
+	for i, a := range w.unreported[:n] {
+		reports[i] = a.report()
 	}
-	return report
+	n = protocol.FirstPart(reports, protocol.ReportBytes)
+	s.report = append([]*attempt(nil), w.unreported[:n]...)
+	return &protocol.Report{Seq: s.seq, Reports: reports[:n]}
 }
 
 // reported takes the answer to the unanswered Report.

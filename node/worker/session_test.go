@@ -329,6 +329,33 @@ func TestReportsAreKeptUntilAnswered(t *testing.T) {
 	})
 }
 
+// On a slow link, a large Report would keep a renewal waiting until the session is given up, and again in the next one.
+func TestLargeResultsAreReportedInParts(t *testing.T) {
+	fail := func(protocol.Key) workertest.Script {
+		return workertest.Script{Runs: time.Second, Exit: worker.Exit{Reason: fsm.EndExit, Code: 1, Message: strings.Repeat("x", 500)}}
+	}
+	play(t, fail, func(t *testing.T, l *leader) {
+		const tasks = 250
+		l.cpu = 1
+		l.accept()
+		l.welcome()
+		for id := fsm.TaskID(1); id <= tasks; id++ {
+			l.assign(key(id, 1))
+		}
+		first := l.report(2 * time.Second)
+		synctest.Wait() // until all have ended
+		l.say(&protocol.Reported{Seq: first.Seq, Retry: true})
+		for reported := 0; reported < tasks; {
+			r := l.report(time.Second)
+			if frame, err := protocol.Append(nil, r); err != nil || len(frame) > 64<<10 {
+				t.Errorf("a Report of %d bytes, %v", len(frame), err)
+			}
+			reported += len(r.Reports)
+			l.say(&protocol.Reported{Seq: r.Seq})
+		}
+	})
+}
+
 // What the state gave away while nobody was connected dies before anything
 // else may start, and its end is reported.
 func TestWelcomeSupersedes(t *testing.T) {

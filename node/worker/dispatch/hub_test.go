@@ -311,6 +311,38 @@ func TestAssignsAreSplitBySize(t *testing.T) {
 	})
 }
 
+// A worker gives up a session whose renewals stay unanswered, and the next one would begin with the same assignments.
+func TestRenewalsOvertakeAssignmentsOnASlowLink(t *testing.T) {
+	onStage(t, func(t *testing.T, s *stage) {
+		const tasks, specBytes, bytesPerSecond = 100, 10 << 10, 128 << 10
+		for id := fsm.TaskID(1); id <= tasks; id++ {
+			s.state.running = append(s.state.running, fsm.Assignment{Task: id, Attempt: 1, Node: "n"})
+			s.state.tasks[id] = running(id, 1)
+			s.state.tasks[id].SpecBytes = make([]byte, specBytes)
+		}
+		s.begin()
+		synctest.Wait()
+		asked := time.Now()
+		s.say(&protocol.Renew{Seq: 1})
+		for assigned, renewed := 0, false; assigned < tasks || !renewed; {
+			message, err := s.reader.Next()
+			if err != nil {
+				t.Fatal(err)
+			}
+			switch m := message.(type) {
+			case *protocol.Assign:
+				assigned += len(m.Items)
+				time.Sleep(time.Duration(len(m.Items)) * specBytes * time.Second / bytesPerSecond)
+			case *protocol.Renewed:
+				renewed = true
+				if waited := time.Since(asked); waited > time.Second {
+					t.Errorf("the renewal was answered after %v, behind %d assignments", waited, assigned)
+				}
+			}
+		}
+	})
+}
+
 func TestReportsAreAnswered(t *testing.T) {
 	onStage(t, func(t *testing.T, s *stage) {
 		var fail error

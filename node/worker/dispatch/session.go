@@ -30,8 +30,6 @@ const (
 	// settleBytes is where the next part of a Report begins. The log refuses a
 	// proposal over 512 KiB for ever; half of that leaves heartbeats their turn.
 	settleBytes = 256 << 10
-	// resultBytes is more than an encoded result takes besides its texts.
-	resultBytes = 176
 )
 
 // ErrProtocol is wrapped by errors about a worker that breaks the protocol.
@@ -340,7 +338,7 @@ func (s *session) report(ctx context.Context) {
 func (s *session) commit(ctx context.Context, reports []fsm.AttemptReport) error {
 	DropDerivedFields(reports)
 	for len(reports) > 0 {
-		n := firstPart(reports)
+		n := protocol.FirstPart(reports, settleBytes)
 		result, err := s.hub.cfg.Settle(ctx, fsm.Report{Node: s.peer, Incarnation: s.incarnation, Reports: reports[:n]})
 		if result.Code == fsm.CodeUnavailable {
 			err = result.Err()
@@ -364,25 +362,4 @@ func DropDerivedFields(reports []fsm.AttemptReport) {
 		r := &reports[i].Result
 		r.Volumes, r.WaitCode, r.WaitSubject = nil, "", ""
 	}
-}
-
-// firstPart says how many of the reports, one at least, are settled together.
-func firstPart(reports []fsm.AttemptReport) int {
-	size := 0
-	for i := range reports {
-		r := &reports[i].Result
-		size += resultBytes + len(r.Signal) + len(r.Message) + len(r.Tail)
-		for _, t := range r.Egress {
-			size += len(t.Host) + len(t.Reason) + 48 // keys and four counters
-		}
-		for _, names := range [][]string{r.Weaker, r.NotEnforced, r.Devices} {
-			for _, name := range names {
-				size += len(name) + 2
-			}
-		}
-		if size > settleBytes && i > 0 {
-			return i
-		}
-	}
-	return len(reports)
 }

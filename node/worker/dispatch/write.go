@@ -17,14 +17,12 @@ func (s *session) write(ctx context.Context) {
 		case <-s.work:
 		}
 		s.mu.Lock()
-		changes, answers, refuse := s.changes, s.answers, s.refuse
-		s.changes, s.answers = nil, nil
+		changes, refuse := s.changes, s.refuse
+		s.changes = nil
 		s.mu.Unlock()
 
-		for _, message := range answers { // first: a lease may hang on one
-			if s.send(message) != nil {
-				return
-			}
+		if s.sendAnswers() != nil { // first: a lease may hang on one
+			return
 		}
 		if refuse == nil {
 			refuse = s.sendChanges(changes)
@@ -34,6 +32,19 @@ func (s *session) write(ctx context.Context) {
 			return
 		}
 	}
+}
+
+func (s *session) sendAnswers() error {
+	s.mu.Lock()
+	answers := s.answers
+	s.answers = nil
+	s.mu.Unlock()
+	for _, message := range answers {
+		if err := s.send(message); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // sendChanges turns changes into revocations and assignments. Each assignment
@@ -84,6 +95,10 @@ func (s *session) sendChanges(changes []fsm.Change) *protocol.Refuse {
 				return broken(err)
 			}
 			assign.Items, size = assign.Items[:0], 0
+			// On a slow link the rest can take longer than the worker waits for a renewal.
+			if err := s.sendAnswers(); err != nil {
+				return broken(err)
+			}
 		}
 	}
 	if err := s.sendRecalls(); err != nil {

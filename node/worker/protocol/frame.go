@@ -15,12 +15,14 @@ const (
 	// stop filling an Assign at AssignBytes, and one spec is at most 64 KiB.
 	MaxFrameBytes = 4 << 20
 	// AssignBytes is where a sender starts the next Assign: large enough to
-	// carry thousands of usual specs, small enough to keep a renewal that is
-	// queued behind it from waiting.
-	AssignBytes = 256 << 10
-	// MaxReports is how many ends one Report may carry. With full tails (4 KiB
-	// each) that is 1.1 MiB, more than one entry of the log takes: the leader
-	// commits it in parts.
+	// carry dozens of usual specs, small enough to keep a renewal that is
+	// queued behind it from waiting, also on a slow link.
+	AssignBytes = 16 << 10
+	// ReportBytes is the same for a Report.
+	ReportBytes = 64 << 10
+	// MaxReports is how many ends one Report may carry. An older worker ignores
+	// ReportBytes, and with full tails (4 KiB each) sends 1.1 MiB. That is more
+	// than one entry of the log takes: the leader commits it in parts.
 	MaxReports = 256
 	// MaxAttempts bounds Hello.Attempts, and with it what a worker may hold.
 	MaxAttempts = 16384
