@@ -91,7 +91,7 @@ var restoreEffects = map[string]string{
 
 func printPreview(a *cli.App, w io.Writer, p *client.RestorePreview) {
 	fmt.Fprintf(w, "The backup has the state of %s.\n", cli.Stamp(&p.SavedAt))
-	if len(p.Changes) == 0 {
+	if len(p.Changes)+len(p.KeptRevoked)+len(p.KeptEnded) == 0 {
 		fmt.Fprintln(w, "The cluster does not differ from it.")
 	}
 	effect := ""
