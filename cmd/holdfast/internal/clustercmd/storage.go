@@ -31,6 +31,9 @@ func StorageCmd(a *cli.App) *cobra.Command {
 		Long: `Delete a namespace's stored outputs, logs and uploads above an age. Whatever is
 still needed, such as the input of an unfinished task, stays. This cannot be undone.
 
+A job's outputs stay for an hour after it has succeeded, and for 7 days after any
+other end, so that it can be retried. 'holdfast job delete' deletes them at once.
+
 The nodes' own copies go within a minute. A task's result, with the last 4 KiB of
 its output, stays readable.`,
 		Example: "  holdfast storage prune --older-than 7d",
