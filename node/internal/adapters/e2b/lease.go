@@ -44,7 +44,7 @@ func (c *call) markReady(ctx context.Context, id string, requested client.Worksp
 			options.Labels = append(options.Labels, fsm.Label{Key: key, Value: labels[key]})
 		}
 	}
-	return c.updateAsPartOfStart(ctx, w, options)
+	return c.updateAsPartOfStart(ctx, w, options, fsm.TTLAlways)
 }
 
 // endLease is markReady for a sandbox whose ID nobody has learned, which it deletes after an error.
@@ -73,11 +73,15 @@ func (c *call) awaitResumed(ctx context.Context, w *client.Workspace, timeout *c
 	if left > max(*timeout, client.Duration(resumeLease)) { // no lease is so long
 		return now, nil
 	}
+	rule := fsm.TTLReplaces // a pause may still remove the deadline first
+	if *timeout > left {
+		rule = fsm.TTLExtends
+	}
 	stillLeased := ownsLease && w.Deadline != nil && w.Deadline.Equal(*now.Deadline)
 	if !stillLeased { // it may be another caller's lease, which that one would shorten unless it has changed
 		timeout = new(max(*timeout, left+client.Duration(time.Millisecond)))
 	}
-	return c.updateAsPartOfStart(ctx, now, fsm.WorkspaceOptions{TTL: (*time.Duration)(timeout)})
+	return c.updateAsPartOfStart(ctx, now, fsm.WorkspaceOptions{TTL: (*time.Duration)(timeout)}, rule)
 }
 
 func (c *call) endsWithin(w *client.Workspace, timeout *client.Duration) bool {
@@ -85,8 +89,11 @@ func (c *call) endsWithin(w *client.Workspace, timeout *client.Duration) bool {
 }
 
 // updateAsPartOfStart is for a caller who has started a sandbox, and needs no right to update workspaces for that.
-func (c *call) updateAsPartOfStart(ctx context.Context, w *client.Workspace, options fsm.WorkspaceOptions) (*client.Workspace, error) {
+func (c *call) updateAsPartOfStart(ctx context.Context, w *client.Workspace, options fsm.WorkspaceOptions, rule fsm.TTLRule) (*client.Workspace, error) {
 	update := fsm.UpdateWorkspace{Key: c.Caller.Namespace + "/" + w.Name, CreatedAt: w.CreatedAt.UnixNano(), Options: options}
+	if c.host.State.RequireLevel(fsm.TTLRuleLevel, "").Code == fsm.OK {
+		update.TTLRule = rule
+	}
 	if _, err := c.host.Propose(ctx, c.Caller.Principal, fsm.CmdUpdateWorkspace, update); err != nil {
 		return nil, &problem.From(err).Problem
 	}

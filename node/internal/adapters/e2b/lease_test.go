@@ -99,3 +99,26 @@ func TestResumeKeepsTheTimeoutOfAnotherCaller(t *testing.T) {
 		})
 	}
 }
+
+func TestResumeYieldsToAConcurrentChange(t *testing.T) {
+	for body, want := range map[string]fsm.TTLRule{`{"timeout":5}`: fsm.TTLReplaces, `{"timeout":600}`: fsm.TTLExtends} {
+		r := newRig(t)
+		r.box.State = "stopped"
+		(*r.box.Labels)[labelStart] = "true"
+		r.handle(startRoute, r.start)
+		r.handle("POST /v1/workspaces/box/processes", func(*http.Request) any { return client.Process{} })
+		r.handle("POST /v1/workspaces/box/exec", func(*http.Request) any { // the ready command
+			r.state.Time = r.state.Time.Add(time.Second)
+			return client.ExecResult{Reason: "exit"}
+		})
+		var got fsm.TTLRule
+		r.service.host.Propose = func(_ context.Context, _ string, _ fsm.CommandType, update any) (fsm.Result, error) {
+			got = update.(fsm.UpdateWorkspace).TTLRule
+			return fsm.Result{}, nil
+		}
+		r.expect(r.control("POST /sandboxes/box/connect", body), "200 ")
+		if got != want {
+			t.Errorf("the last update for %s has the rule %d, want %d", body, got, want)
+		}
+	}
+}
