@@ -1,6 +1,7 @@
 package mcpserver
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/display"
+	"holdfast/node/internal/storage/workcopy"
 	"holdfast/node/internal/storage/workcopy/savefile"
 	"holdfast/node/internal/work/sessions"
 )
@@ -177,13 +179,34 @@ func (c *collector) copyCommand(ctx context.Context, t *client.Task) error {
 			missing = append(missing, output)
 		}
 	}
+	rollback, err := c.rollbackNote(ctx, outputs.workspace) // only now, because reading may have started it from a save
+	if err != nil {
+		return err
+	}
 	if len(missing) == len(outputs.declared) {
-		return fmt.Errorf("nothing was copied. %s", missingNote(missing))
+		return fmt.Errorf("nothing was copied. %s", cmp.Or(rollback, missingNote(missing)))
+	}
+	if rollback != "" {
+		c.warn("%s", rollback)
 	}
 	if len(missing) > 0 {
 		c.warn("%s", missingNote(missing))
 	}
 	return nil
+}
+
+// rollbackNote is "" unless a command's workspace has gone back to a save. A call's notice does not
+// do, because it names no workspace, and that of the copy's target replaces it.
+func (c *call) rollbackNote(ctx context.Context, name string) (string, error) {
+	if err := c.host.Barrier(ctx); err != nil {
+		return "", &problem.From(err).Problem
+	}
+	w, _ := c.host.State.Workspace(requestOf(ctx).Caller.Namespace + "/" + name)
+	lostAt := w.State.Losses.FilesAt
+	if lostAt <= w.CreatedAt { // an earlier loss is its source's
+		return "", nil
+	}
+	return fmt.Sprintf("The command's workspace %s was rolled back at %s, so its outputs may be missing or out of date: run the command again.", name, workcopy.FormatTime(lostAt)), nil
 }
 
 // copyOutput copies a path or a pattern of another workspace.
