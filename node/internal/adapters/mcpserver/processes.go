@@ -3,6 +3,7 @@ package mcpserver
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"holdfast/client"
@@ -82,6 +83,9 @@ func (c *call) getProcess(ctx context.Context, a processArgs) (processReport, er
 		if r, ok := c.keptProcess(ctx, a); ok {
 			return r, nil
 		}
+	}
+	if err != nil && !attached && limited.Err() != nil {
+		err = fmt.Errorf("workspace %s did not respond in time, as when it is starting or its node has failed: call again", a.Workspace)
 	}
 	if client.IsNotFound(err) || client.IsConflict(err) {
 		err = c.withResultsAtStop(ctx, a.Workspace, err)
