@@ -34,8 +34,13 @@ func (c *call) whyQueued(ctx context.Context, workspace string) string {
 
 // defaultTaskTimeout stays within what the caller's namespace allows.
 func (c *call) defaultTaskTimeout(ctx context.Context) time.Duration {
+	return min(cmp.Or(c.maxTimeout(ctx), defaultTimeout), defaultTimeout)
+}
+
+// maxTimeout is 0 if the caller's namespace has no limit.
+func (c *call) maxTimeout(ctx context.Context) time.Duration {
 	n, _ := fsm.FindNamespace(c.host.State, requestOf(ctx).Caller.Namespace)
-	return min(cmp.Or(n.Quota.MaxTimeout, defaultTimeout), defaultTimeout)
+	return n.Quota.MaxTimeout
 }
 
 // ownHoldersHint names the workspaces that hold quota for which their owner's queued work waits.

@@ -117,6 +117,9 @@ func (c *call) report(ctx context.Context, t *client.Task) taskReport {
 		command = t.Spec.Command
 	}
 	r.Hints = hintsFor(t.Result.Reason, command)
+	if most := c.maxTimeout(ctx); most != 0 && t.Result.Reason == "timeout" {
+		r.hint("This namespace allows a timeout_seconds of at most %d. Divide longer work into several commands.", most/time.Second)
+	}
 	r.Stdout = c.preview(ctx, &r, "stdout", t.Result.StdoutBytes)
 	r.Stderr = c.preview(ctx, &r, "stderr", t.Result.StderrBytes)
 	if r.Truncated {
