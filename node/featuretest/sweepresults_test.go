@@ -106,6 +106,8 @@ func sweepWithVolumes(t *testing.T, team sweepTeam) {
 	if r := s.want("submit_task", sweep, `"output":"stored\n"`); r["message"] != nil {
 		t.Errorf("a sweep that mounts the volume is told: %v", r["message"])
 	}
+	s.sh("writer", "echo changed >/data/f", "ok: ")
+	s.want("run_command", mcpJSON{"command": mcpShell("cat /data/f"), "volumes": []string{"data:/data"}}, `"stdout":"changed\n"`)
 	s.want("workspace_delete", mcpJSON{"workspace": "writer"}, "ok: ")
 
 	// Whether the items overlap is up to the machine, so the volume says what the summary must.

@@ -70,6 +70,7 @@ func (c *call) plan(ctx context.Context, a createArgs) (p plan, err error) {
 	if wantsNoHosts && len(p.Spec.Credentials) > len(a.Credentials) {
 		p.notice = workcopy.JoinNotices(p.notice, "it can still reach the hosts of the credentials that it inherits")
 	}
+	p.notice = workcopy.JoinNotices(p.notice, c.publishOwnVolumes(ctx, p.Spec.Volumes))
 	p.later, err = c.addFiles(ctx, p.Spec, a.Files)
 	return p, err
 }

@@ -7,19 +7,24 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/lib/display"
+	"holdfast/node/internal/storage/workcopy"
 )
 
-// This file tells an agent what volumes do to a sweep's results.
+// This file tells an agent what volumes do to its results.
 
 const (
 	// omittedVolumeLabel, followed by a name, marks a task that lacks a volume of the workspace that it started from.
 	omittedVolumeLabel = "holdfast.omitted-volume."
 
 	collectAdvice = "keep results in /work, name them in outputs, and collect them with workspace_write_files and outputs_of"
+
+	// publishTimeout bounds what large changes, or a writer's lost node, add to a call.
+	publishTimeout = 10 * time.Second
 )
 
 func checkSweepVolumes(mounts []client.VolumeMount) error {
@@ -29,6 +34,25 @@ func checkSweepVolumes(mounts []client.VolumeMount) error {
 		}
 	}
 	return nil
+}
+
+// publishOwnVolumes lets a new sandbox read what its caller's workspaces have just written to its volumes,
+// which they would publish only some seconds later. The notice names the volumes for which that has failed.
+func (c *call) publishOwnVolumes(ctx context.Context, mounts []client.VolumeMount) (notice string) {
+	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
+	defer cancel()
+	caller := requestOf(ctx).Caller
+	for _, mount := range mounts {
+		v, _ := c.host.State.Volume(caller.Namespace + "/" + mount.Name)
+		writer, _ := c.host.State.Workspace(caller.Namespace + "/" + v.Holder.Workspace)
+		if mount.Mode == client.VolumeReadWrite || !writer.Assigned() || writer.Owner != caller.Principal {
+			continue
+		}
+		if _, err := c.VolumeFiles(ctx, mount.Name, "", 0); err != nil { // a listing publishes them
+			notice = workcopy.JoinNotices(notice, fmt.Sprintf("volume %s may lack the latest changes of workspace %s: for those, call workspace_save first", mount.Name, writer.Name))
+		}
+	}
+	return notice
 }
 
 func labelOmittedVolumes(spec *client.TaskSpec, names []string) {
