@@ -114,11 +114,27 @@ func (s *State) changesTo(m *machine, backup View, ownHistory bool) []RestoreCha
 	for _, name := range mergedNamesakes(own, backup) {
 		p.note("namesakes", EffectAdded, name) // the CLI warns of this kind
 	}
+	for _, name := range mergedNamespaces(own, backup) {
+		p.note("merged namespaces", EffectAdded, name) // and of this one
+	}
 	order := []string{EffectRemoved, EffectReverted, EffectRerun, EffectAdded}
 	slices.SortStableFunc(p, func(a, b RestoreChange) int {
 		return cmp.Compare(slices.Index(order, a.Effect), slices.Index(order, b.Effect))
 	})
 	return p
+}
+
+// mergedNamespaces lists the namespaces that were created separately in the cluster and in the backup. A restore
+// joins them, which is right if one was created again for the same tenant. Only the admin knows whether it was.
+func mergedNamespaces(own, backup View) []string {
+	var names []string
+	for saved := range Namespaces.Scan(backup, "", "") {
+		present, taken := Namespaces.Get(own, saved.Name)
+		if taken && present.CreatedAt != saved.CreatedAt {
+			names = append(names, saved.Name)
+		}
+	}
+	return names
 }
 
 // View returns the tables as the snapshot has them.

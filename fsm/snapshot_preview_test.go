@@ -79,3 +79,29 @@ func TestPostponedTaskKeepsItsAttempts(t *testing.T) {
 		t.Errorf("after the delay: %+v", r.task(id))
 	}
 }
+
+func TestPreviewNamesANamespaceThatWasCreatedAgain(t *testing.T) {
+	r := newLatestRig(t, Limits{})
+	for _, name := range []string{"deleted", "kept", "reused"} {
+		r.ok(CmdPutNamespace, PutNamespace{Name: name})
+	}
+	backup := r.backUp()
+	r.now += int64(time.Hour)
+	r.ok(CmdDeleteNamespace, DeleteNamespace{"deleted"})
+	r.ok(CmdDeleteNamespace, DeleteNamespace{"reused"})
+	r.ok(CmdPutNamespace, PutNamespace{Name: "reused"})
+	r.ok(CmdPutNamespace, PutNamespace{Name: "new"})
+	r.ok(CmdPutNamespace, PutNamespace{Name: "kept", Quota: Quota{QueuedTasks: 1}, Update: true})
+
+	for range 2 { // the first restore must not hide it from the next
+		var named []string
+		for _, change := range r.restoreWith(backup, RestoreOptions{KeepRevoked: true}).Changes {
+			if change.Kind == "merged namespaces" {
+				named = change.Names
+			}
+		}
+		if !slices.Equal(named, []string{"reused"}) {
+			t.Errorf("got %q", named)
+		}
+	}
+}

@@ -81,6 +81,11 @@ func warnOfNamesakes(a *cli.App, p *client.RestorePreview) {
 			a.Warn("%d user(s) get the role bindings and work of another account with their name in the backup: %s.\n"+
 				"If that was another person, delete the user after the restore, and create them again.", c.Count, cli.Clean(strings.Join(c.Names, ", ")))
 		}
+		if c.Kind == "merged namespaces" {
+			a.Warn("%d namespace(s) get the secrets, files and work of another one with their name in the backup: %s.\n"+
+				"If that was another tenant's, today's members can use all of it. Restore into a new cluster instead, or delete what comes back and replace its secrets.",
+				c.Count, cli.Clean(strings.Join(c.Names, ", ")))
+		}
 	}
 }
 
