@@ -63,6 +63,9 @@ func readStep(pipe *os.File, words []string) (*step, environ, error) {
 		}
 		return nil, nil, refuse("%s is not a directory", dir)
 	}
+	if s.warning != "" {
+		fmt.Fprintln(os.Stderr, "srun: warning:", s.warning)
+	}
 	if s.given.has("time") {
 		fmt.Fprintln(os.Stderr, "srun: warning: only the job's time limit applies")
 	}

@@ -30,24 +30,36 @@ func (s *Settings) parseStep(words []string, caller, job environ) (*step, error)
 	}
 	env := maps.Clone(caller) // those of a step describe only its own part
 	env["SLURM_CPUS_ON_NODE"], env["CUDA_VISIBLE_DEVICES"] = job["SLURM_CPUS_ON_NODE"], job["SLURM_JOB_GPUS"]
-	step, err := parseStep(withTasksForCPUs(withInputs(words, caller, true), env), env, s.Devices)
+	given, command, err := readOptions(withInputs(words, caller, true))
 	if err != nil {
 		return nil, err
 	}
-	step.strict = true
+	warning := settleTasks(given, env)
+	step, err := newStep(given, command, env, s.Devices)
+	if err != nil {
+		return nil, err
+	}
+	step.strict, step.warning = true, warning
 	return step, step.measure(env, s.resources(job), s.askedGPUs(job, step.tasks))
 }
 
-// withTasksForCPUs fills the job's CPUs with tasks, if a step names the CPUs of each and nothing gives their number.
-func withTasksForCPUs(words []string, env environ) []string {
-	given, _, _ := readOptions(words) // parseStep reports the error
-	counted := cmp.Or(given["ntasks"], given["ntasks-per-node"], env["SLURM_NTASKS"], env["SLURM_NPROCS"], env["SLURM_NTASKS_PER_NODE"]) != ""
+// settleTasks changes a step's options so that they give Slurm's number of tasks.
+// A total overrides --ntasks-per-node, even if it is inherited. If nothing gives a number, --cpus-per-task fills the job.
+func settleTasks(given, env environ) (warning string) {
+	total := cmp.Or(given["ntasks"], env["SLURM_NTASKS"], env["SLURM_NPROCS"])
+	perNode := cmp.Or(given["ntasks-per-node"], env["SLURM_NTASKS_PER_NODE"])
 	each := number(cmp.Or(given["cpus-per-task"], env["SRUN_CPUS_PER_TASK"]))
-	if counted || each < 1 || given.has("pty") {
-		return words
+	switch {
+	case given.has("pty"): // a terminal is for one task
+	case total != "" && number(given["ntasks-per-node"]) > 0:
+		delete(given, "ntasks-per-node")
+		if number(total) > number(perNode) {
+			return fmt.Sprintf("the step has %s tasks, so --ntasks-per-node=%s is ignored, as in Slurm: pass --ntasks=%[2]s instead", total, perNode)
+		}
+	case total == "" && perNode == "" && each > 0:
+		given["ntasks"] = strconv.Itoa(max(1, number(env["SLURM_CPUS_ON_NODE"])/each))
 	}
-	tasks := max(1, number(env["SLURM_CPUS_ON_NODE"])/each)
-	return append([]string{"--ntasks=" + strconv.Itoa(tasks)}, words...)
+	return ""
 }
 
 // askedGPUs applies the job's own request to a step of some tasks. It takes the node's variables.

@@ -84,6 +84,7 @@ type step struct {
 	uses, holds resources
 	awaitsGPUs  int // how many must be free
 	status      int // the worst wait status of its tasks so far
+	warning     string
 
 	prefersPath bool     // to a program in its directory
 	callersPath string   // for a task without PATH
@@ -101,6 +102,10 @@ func parseStep(words []string, env environ, devices map[string]int64) (*step, er
 	if err != nil {
 		return nil, err
 	}
+	return newStep(given, command, env, devices)
+}
+
+func newStep(given environ, command []string, env environ, devices map[string]int64) (*step, error) {
 	if len(command) == 0 {
 		return nil, errors.New("no command was given")
 	}

@@ -186,3 +186,30 @@ func TestStepWithOnlyCPUsPerTaskFillsItsJob(t *testing.T) {
 		}
 	}
 }
+
+// The strict values are those of Slurm 22.05, except that a terminal has one task. Zero stands for an error.
+func TestTotalOfTasksOverridesTasksPerNode(t *testing.T) {
+	for _, c := range []struct {
+		variables, options string
+		strict, other      int
+	}{
+		{"SLURM_NTASKS=2", "--ntasks-per-node=1", 2, 1},
+		{"SLURM_NTASKS=2", "--ntasks-per-node=4", 2, 4},
+		{"SLURM_NTASKS=4", "-n2 --ntasks-per-node=1", 2, 0},
+		{"SLURM_NTASKS=4", "-n1 --ntasks-per-node=1", 1, 1},
+		{"", "--ntasks-per-node=2 -c1", 2, 2},
+		{"SLURM_NTASKS=2", "--ntasks-per-node=1 --pty", 1, 1},
+	} {
+		for strict, want := range map[bool]int{true: c.strict, false: c.other} {
+			settings, job := Settings{Strict: strict}, strictJob(c.variables)
+			s, err := settings.parseStep(strings.Fields(c.options+" fit"), job, job)
+			got := 0
+			if err == nil {
+				got = s.tasks
+			}
+			if got != want {
+				t.Errorf("%+v, strict %t: got %d tasks, %v", c, strict, got, err)
+			}
+		}
+	}
+}
