@@ -64,7 +64,7 @@ func gpusForOneJob(n client.PartitionNode) int64 { return n.Devices["gpu"] - n.S
 
 // countTasksByCPUs fills the job of an srun that names the CPUs of each task, but not their number.
 func (b *builder) countTasksByCPUs(cpusPerTask int64) {
-	fills := b.isStep() && b.Options.Has("cpus-per-task") && !b.Options.Has("ntasks", "ntasks-per-node", "gpus-per-task", "pty")
+	fills := b.isStep() && b.Options.Has("cpus-per-task") && !b.Options.Has("ntasks", "ntasks-per-node", "gpus-per-task", "cpus-per-gpu", "pty")
 	if !fills || !b.partition.Strict {
 		return
 	}

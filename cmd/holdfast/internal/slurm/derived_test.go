@@ -87,3 +87,16 @@ func TestStrictJobCorrectsInheritedCPUsPerTask(t *testing.T) {
 		}
 	}
 }
+
+func TestCPUsPerGPUAddNoTasks(t *testing.T) {
+	s, _ := submission("true")
+	s.Script, s.Interactive, s.Arguments, s.Cluster.Partitions[1].Strict = nil, true, []string{"true"}, true
+	s.Options, _, _ = NewParser(SrunOptions).Parse(strings.Fields("-p gpu -c 1 --gpus=1 --cpus-per-gpu=2"), false)
+	job, _, err := s.Job()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := job.Steps[0].Env["SLURM_NTASKS"]; got != "1" {
+		t.Errorf("got %q tasks", got)
+	}
+}
