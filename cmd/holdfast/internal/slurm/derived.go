@@ -97,3 +97,16 @@ func (b *builder) correctCPUsPerTask(exported []string) {
 		b.env[name] = "1"
 	}
 }
+
+// inheritedTasks returns the variables with the submitting job's number of tasks, for a job that names none.
+// Slurm passes them on despite --export. Without them, srun --cpus-per-task would fill the job with tasks.
+func (b *builder) inheritedTasks() []string {
+	_, counted := b.env["SLURM_NTASKS"]
+	if counted || !b.partition.Strict || b.Interactive {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Concat(b.Environ, b.ParentEnviron), func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return name != "SLURM_NTASKS" && name != "SLURM_NPROCS"
+	})
+}

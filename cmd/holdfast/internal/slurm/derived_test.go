@@ -88,6 +88,25 @@ func TestStrictJobCorrectsInheritedCPUsPerTask(t *testing.T) {
 	}
 }
 
+// The strict values are those of Slurm 22.05.
+func TestStrictChildInheritsItsParentsNumberOfTasks(t *testing.T) {
+	for _, c := range []struct {
+		directive        string
+		strict, inherits bool
+	}{{"-c 2", true, true}, {"-c 2 --export=NONE", true, true}, {"-n 2", true, false}, {"-c 2", false, false}} {
+		s, _ := submission("#SBATCH -p gpu " + c.directive)
+		s.Cluster.Partitions[1].Strict = c.strict
+		s.ParentEnviron = []string{"SLURM_NTASKS=1"}
+		job, _, err := s.Job()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := unpack(t, job, "environment"); strings.Contains(got, "SLURM_NTASKS=1") != c.inherits {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
 func TestCPUsPerGPUAddNoTasks(t *testing.T) {
 	s, _ := submission("true")
 	s.Script, s.Interactive, s.Arguments, s.Cluster.Partitions[1].Strict = nil, true, []string{"true"}, true

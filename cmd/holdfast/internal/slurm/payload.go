@@ -50,6 +50,7 @@ func (b *builder) pack() {
 	p.SlurmRules, p.Strict = b.partition.SlurmRules, b.partition.Strict
 	b.slurm.Strict = b.partition.Strict
 	b.correctCPUsPerTask(p.Environ)
+	p.Environ = append(b.inheritedTasks(), p.Environ...)
 	b.checkSearchPath(p.Environ)
 	if zone := b.partition.TimeZone; zone != "" {
 		b.env["TZ"] = zone // after exported, so that the submitter's takes precedence
