@@ -106,6 +106,9 @@ func (s *step) environ(id int, caller, node environ) environ {
 		env.limitThreads(s.cpus, node)
 	}
 	maps.Copy(env, parseEnviron(SplitExport(list)))
+	if s.strict && caller.has("SLURM_STEP_GPUS") {
+		env["CUDA_VISIBLE_DEVICES"] = caller["CUDA_VISIBLE_DEVICES"] // other steps may hold the GPUs that --export names
+	}
 	env[stepMark(id)], env["SLURM_STEP_NUM_NODES"], env["SLURM_STEP_NODELIST"] = "1", "1", env["SLURM_JOB_NODELIST"]
 	env.set("SLURM_STEP_ID SLURM_STEPID", strconv.Itoa(id))
 	env.set("SLURM_NTASKS SLURM_NPROCS SLURM_TASKS_PER_NODE SLURM_STEP_NUM_TASKS SLURM_STEP_TASKS_PER_NODE", strconv.Itoa(s.tasks))

@@ -213,3 +213,17 @@ func TestTotalOfTasksOverridesTasksPerNode(t *testing.T) {
 		}
 	}
 }
+
+func TestExportLeavesAStrictStepItsGPUs(t *testing.T) {
+	job := strictJob("")
+	granted := strictJob(strings.Join((&turn{gpus: []int{1}}).variables(job), " "))
+	for _, list := range []string{"ALL", "NONE", "DATA", "ALL,CUDA_VISIBLE_DEVICES=0"} {
+		s, err := strictSettings.parseStep([]string{"--gres=gpu:1", "--export=" + list, "fit"}, granted, job)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := s.environ(0, granted, job)["CUDA_VISIBLE_DEVICES"]; got != "1" {
+			t.Errorf("--export=%s: the step sees %q", list, got)
+		}
+	}
+}

@@ -107,6 +107,20 @@ func TestStrictChildInheritsItsParentsNumberOfTasks(t *testing.T) {
 	}
 }
 
+func TestExportLeavesAStrictJobItsGPUs(t *testing.T) {
+	for _, strict := range []bool{false, true} {
+		s, _ := submission("#SBATCH -p gpu --gpus=1 --export=ALL,CUDA_VISIBLE_DEVICES=3")
+		s.Cluster.Partitions[1].Strict = strict
+		job, _, err := s.Job()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := unpack(t, job, "environment"); strings.Contains(got, "CUDA_VISIBLE_DEVICES=3") == strict {
+			t.Errorf("strict %t: got %q", strict, got)
+		}
+	}
+}
+
 func TestCPUsPerGPUAddNoTasks(t *testing.T) {
 	s, _ := submission("true")
 	s.Script, s.Interactive, s.Arguments, s.Cluster.Partitions[1].Strict = nil, true, []string{"true"}, true

@@ -113,7 +113,8 @@ func (b *builder) exported() []string {
 		_, described := b.env[name]
 		assigned := slices.Contains(items, variable)
 		local := b.isLocal(variable) && !assigned
-		return name == "" || described || strings.HasPrefix(name, "HOLDFAST_") || local
+		choosesGPUs := b.partition.Strict && name == "CUDA_VISIBLE_DEVICES"
+		return name == "" || described || choosesGPUs || strings.HasPrefix(name, "HOLDFAST_") || local
 	})
 	lostHome := hadHome && !slices.ContainsFunc(environ, isHome)
 	if lostHome && b.Home != "" && b.partition.Home != "none" {
