@@ -23,6 +23,7 @@ func warnOfUnseen(a *attempt.Attempt, mounts []mount) {
 	if more := len(unseen) - 1; more > 0 {
 		names += fmt.Sprintf(" and %d more", more)
 	}
+	// The command for Cromwell knows this warning by its first words.
 	warning := "it did not see what the host has mounted at " + names + ": a mount covers one file system, so mount that path too"
 	a.OnFinish(func(_ context.Context, exit *worker.Exit) {
 		if a.Sandbox.Account == nil { // a later hook sets it
