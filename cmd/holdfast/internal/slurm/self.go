@@ -68,5 +68,31 @@ func DescribeSelf(self *supervisor.Self, row Row) []string {
 	if !end.IsZero() && deadline.Sub(end).Abs() > startDelay { // it has been suspended, or took long to start
 		end = deadline
 	}
-	return row.describe("", end)
+	lines := row.describe("", end)
+	if self.Strict {
+		return lines
+	}
+	return inEarlierLayout(lines)
+}
+
+// inEarlierLayout keeps the lines that a job saw of itself in 0.12.0, since a script may read a value up to
+// the end of its line. The fields that Slurm has beside them get lines of their own.
+func inEarlierLayout(lines []string) (out []string) {
+	breaks := strings.NewReplacer(" Dependency=", "\nDependency=", " Restarts=", "\nRestarts=", " ExitCode=", "\nExitCode=", " NumTasks=", "\nNumTasks=")
+	for _, line := range lines {
+		switch field, _, _ := strings.Cut(line, "="); field {
+		case "JobId":
+			ids, name, _ := strings.Cut(line, " JobName=")
+			id, ofArray, isElement := strings.Cut(ids, " ")
+			out = append(out, id+" JobName="+name)
+			if isElement {
+				out = append(out, ofArray)
+			}
+		case "JobState", "Requeue", "NumNodes":
+			out = append(out, strings.Split(breaks.Replace(line), "\n")...)
+		default:
+			out = append(out, line)
+		}
+	}
+	return out
 }
