@@ -31,7 +31,7 @@ In a strict partition, 12.0 kills or signals only that step.
   -b, --batch           with -s, to the script alone
   -f, --full            with -s, to the script and its steps`,
 		example: "  holdfast slurm scancel 12 13_4\n  holdfast slurm scancel --me --state PENDING",
-		options: "user|u= me name|jobname|n= partition|p= state|t= account|A= qos|q= wckey= nodelist|w= signal|s= batch|b full|f quiet|Q verbose|v ctld clusters|cluster|M= version|V",
+		options: "user|u= me name|jobname|n= partition|p= state|t= account|A= qos!|q= wckey= nodelist|w= signal|s= batch|b full|f quiet|Q verbose|v ctld clusters|cluster|M= version|V",
 		mixed:   true, attempts: writeAttempts, run: (*invocation).scancel,
 	}
 }
@@ -178,7 +178,7 @@ func scontrol() command {
 In a strict partition, only an operator can raise a running job's time limit.
 To change other limits, use 'holdfast job update'.`,
 		example: "  holdfast slurm scontrol show job 12\n  holdfast slurm scontrol update JobId=12 TimeLimit=+30",
-		options: "oneliner|o details|d all|a quiet|Q verbose|v clusters|cluster|M= local federation sibling future|F hide version|V",
+		options: "oneliner|o details|d all|a quiet|Q verbose|v clusters|cluster|M= local federation sibling future|F hide! version|V",
 		mixed:   true, attempts: writeAttempts, run: (*invocation).scontrol,
 	}
 }
