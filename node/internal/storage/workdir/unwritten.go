@@ -16,10 +16,11 @@ import (
 // maxSavedOutputFiles bounds the time and memory of the check. Further files count as written.
 const maxSavedOutputFiles = 10_000
 
-// fileVersion differs once a file has been written.
+// fileVersion differs once a file has been written, or its mode has changed.
 type fileVersion struct {
 	name          string
 	size, modTime int64
+	mode          fs.FileMode
 }
 
 // savedOutputs is what a save has in a task's outputs before its command runs.
@@ -62,7 +63,7 @@ func versionOf(root *os.Root, name string) (fileVersion, error) {
 	if err != nil {
 		return fileVersion{}, err
 	}
-	return fileVersion{name, info.Size(), info.ModTime().UnixNano()}, nil
+	return fileVersion{name, info.Size(), info.ModTime().UnixNano(), info.Mode()}, nil
 }
 
 // warning names the first output that the command has left as it was in the working directory, or is empty.
