@@ -110,6 +110,14 @@ func sweepWithVolumes(t *testing.T, team sweepTeam) {
 	s.want("run_command", mcpJSON{"command": mcpShell("cat /data/f"), "volumes": []string{"data:/data"}}, `"stdout":"changed\n"`)
 	s.want("workspace_delete", mcpJSON{"workspace": "writer"}, "ok: ")
 
+	// That needs no listing, which takes long for a large volume, and has a scope of its own.
+	few := team.scoped(t, "submit-task", "get-task", "wait-task", "get-output", "create-workspace", "wait-workspace", "exec-workspace", "delete-workspace",
+		"read-volume", "write-volume")
+	few.want("workspace_create", mcpJSON{"workspace": "scoped-writer", "volumes": []string{"data:/data:rw"}}, "ok: ")
+	few.sh("scoped-writer", "echo again >/data/f", "ok: ")
+	mcpLacks(t, few.want("run_command", mcpJSON{"command": mcpShell("cat /data/f"), "volumes": []string{"data:/data"}}, `"stdout":"again\n"`), "may lack")
+	few.want("workspace_delete", mcpJSON{"workspace": "scoped-writer"}, "ok: ")
+
 	// Whether the items overlap is up to the machine, so the volume says what the summary must.
 	cached := mcpJSON{"command": mcpShell("touch /data/item$HOLDFAST_ARRAY_LINE; sleep 1"), "items": sweepItems(4), "volumes": []string{"data:/data:cache"}, "memory_mib": 64}
 	message := s.awaitSweep(s.want("submit_task", cached, "ok: ")["task_id"], `"succeeded":4`)["message"]

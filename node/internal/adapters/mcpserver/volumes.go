@@ -13,6 +13,8 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/lib/display"
 	"holdfast/node/internal/storage/workcopy"
+	"holdfast/node/internal/work/taskspec"
+	"holdfast/node/internal/work/workspace"
 )
 
 // This file tells an agent what volumes do to its results.
@@ -44,12 +46,14 @@ func (c *call) publishOwnVolumes(ctx context.Context, mounts []client.VolumeMoun
 	caller := requestOf(ctx).Caller
 	for _, mount := range mounts {
 		v, _ := c.host.State.Volume(caller.Namespace + "/" + mount.Name)
-		writer, _ := c.host.State.Workspace(caller.Namespace + "/" + v.Holder.Workspace)
-		if mount.Mode == client.VolumeReadWrite || !writer.Assigned() || writer.Owner != caller.Principal {
+		if mount.Mode == client.VolumeReadWrite || v.Holder.Workspace == "" {
 			continue
 		}
-		if _, err := c.VolumeFiles(ctx, mount.Name, "", 0); err != nil { // a listing publishes them
-			notice = workcopy.JoinNotices(notice, fmt.Sprintf("volume %s may lack the latest changes of workspace %s: for those, call workspace_save first", mount.Name, writer.Name))
+		if taskspec.CheckVolume(c.host.Pipeline, caller, taskspec.ReadVolume, v.Volume) != nil { // the mount will be refused
+			continue
+		}
+		if err := workspace.Feature.Of(c.host).FlushVolume(ctx, v.Volume, caller.Principal); err != nil {
+			notice = workcopy.JoinNotices(notice, fmt.Sprintf("volume %s may lack the latest changes of workspace %s: for those, call workspace_save first", mount.Name, v.Holder.Workspace))
 		}
 	}
 	return notice
