@@ -8,6 +8,10 @@ import (
 	"holdfast/node/worker/protocol"
 )
 
+// assignBytes is where the next Assign begins: large enough for dozens of usual specs, and small
+// enough that a renewal does not wait long behind one on a slow link.
+const assignBytes = min(16<<10, protocol.AssignBytes)
+
 // write sends what is queued until the session ends, the last message last.
 func (s *session) write(ctx context.Context) {
 	for {
@@ -89,7 +93,7 @@ func (s *session) sendChanges(changes []fsm.Change) *protocol.Refuse {
 				size += len(view.SpecBytes) + len(view.Owner)
 			}
 		}
-		full := size >= protocol.AssignBytes || len(assign.Items) == protocol.MaxReports
+		full := size >= assignBytes || len(assign.Items) == protocol.MaxReports
 		if len(assign.Items) > 0 && (full || i == len(changes)-1) {
 			if err := s.send(assign); err != nil {
 				return broken(err)

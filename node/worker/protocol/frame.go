@@ -14,11 +14,10 @@ const (
 	// MaxFrameBytes bounds what one frame makes the receiver hold. Senders
 	// stop filling an Assign at AssignBytes, and one spec is at most 64 KiB.
 	MaxFrameBytes = 4 << 20
-	// AssignBytes is where a sender starts the next Assign: large enough to
-	// carry dozens of usual specs, small enough to keep a renewal that is
-	// queued behind it from waiting, also on a slow link.
-	AssignBytes = 16 << 10
-	// ReportBytes is the same for a Report.
+	// AssignBytes is where a sender starts the next Assign, at the latest.
+	AssignBytes = 256 << 10
+	// ReportBytes is where a worker starts the next Report, so that a renewal
+	// does not wait long behind one on a slow link.
 	ReportBytes = 64 << 10
 	// MaxReports is how many ends one Report may carry. An older worker ignores
 	// ReportBytes, and with full tails (4 KiB each) sends 1.1 MiB. That is more
