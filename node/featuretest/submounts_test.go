@@ -26,17 +26,20 @@ func TestResultNamesAFileSystemThatAMountLeavesOut(t *testing.T) {
 	workersMust(t, os.WriteFile(filepath.Join(inner, "sample"), nil, 0o644))
 	server := nodetest.Start(t, 1)[0]
 	nodetest.StartWorker(t, server, func(c *node.Config) { c.Sandbox.Paths = []string{dir} })
-	list := func(mounts ...client.Mount) *client.TaskResult {
-		spec := client.TaskSpec{Command: []string{"ls", "/in/genomes"}, Mounts: mounts}
+	list := func(path string, mounts ...client.Mount) *client.TaskResult {
+		spec := client.TaskSpec{Command: []string{"ls", path}, Mounts: mounts}
 		task := accessMust(server.Admin.Submit(t.Context(), spec))(t)
 		return accessMust(server.Admin.Wait(t.Context(), task.ID))(t).Result
 	}
 
 	outer := client.Mount{Source: dir, Target: "/in"}
-	if got := list(outer); got.Tail != "" || !strings.Contains(got.Message, inner) {
+	if got := list("/in/genomes", outer); got.Tail != "" || !strings.Contains(got.Message, inner) {
 		t.Errorf("with the outer mount: %+v", got)
 	}
-	if got := list(outer, client.Mount{Source: inner, Target: "/in/genomes"}); got.Tail != "sample\n" || got.Message != "" {
+	if got := list("/in/absent", outer); got.Message != "" {
+		t.Errorf("a failure, which gets hints only without a message: %+v", got)
+	}
+	if got := list("/in/genomes", outer, client.Mount{Source: inner, Target: "/in/genomes"}); got.Tail != "sample\n" || got.Message != "" {
 		t.Errorf("with both mounts: %+v", got)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"holdfast/node/worker"
 )
 
-// warnOfUnseen names, in a task's result, the file systems that its mounts leave out. Without a
+// warnOfUnseen names, in a successful task's result, the file systems that its mounts leave out. Without a
 // host account, the task reads and writes the directory under such a mount point, and gets no error.
 func warnOfUnseen(a *attempt.Attempt, mounts []mount) {
 	unseen := unseenBy(a.Spec.Mounts, mounts)
@@ -26,7 +26,9 @@ func warnOfUnseen(a *attempt.Attempt, mounts []mount) {
 	// The command for Cromwell knows this warning by its first words.
 	warning := "it did not see what the host has mounted at " + names + ": a mount covers one file system, so mount that path too"
 	a.OnFinish(func(_ context.Context, exit *worker.Exit) {
-		if a.Sandbox.Account == nil { // a later hook sets it
+		// A message would take the place of a failure's hints.
+		succeeded := exit.Reason == fsm.EndExit && exit.Code == 0
+		if succeeded && a.Sandbox.Account == nil { // a later hook sets the account
 			exit.Message = strings.TrimPrefix(exit.Message+"; "+warning, "; ")
 		}
 	})
