@@ -86,8 +86,8 @@ type failures struct {
 	endings []string // in order of appearance
 	counts  map[string]int
 	flags   string // of job retry, to raise the limits that one step's tasks reached
-	// exceeded is the namespace's longest timeout, if flags go beyond it and the caller may not.
-	exceeded time.Duration
+	// longest is the namespace's longest timeout, if that keeps flags from raising the tasks' own.
+	longest time.Duration
 }
 
 func (f failures) String() string {
@@ -132,11 +132,13 @@ func surveyFailures(ctx context.Context, cl *client.Client, j *client.Job) failu
 		}
 		var value string
 		if flag == "--timeout" {
-			value, f.exceeded = raisedTimeout(ctx, cl, j.Namespace, time.Duration(failed.Spec.Timeouts.Run))
+			value, f.longest = raisedTimeout(time.Duration(failed.Spec.Timeouts.Run), longestTimeout(ctx, cl, j.Namespace))
 		} else {
 			value = raisedLimit(flag, failed.Spec)
 		}
-		step, f.flags = t.Step, f.flags+" "+flag+" "+value
+		if value != "" {
+			step, f.flags = t.Step, f.flags+" "+flag+" "+value
+		}
 	}
 	// The other steps may have higher limits, which they must keep.
 	if step != "" && len(j.Steps) > 1 {
@@ -145,17 +147,16 @@ func surveyFailures(ctx context.Context, cl *client.Client, j *client.Job) failu
 	return f
 }
 
-// raisedTimeout returns twice a task's timeout, or its namespace's longest if that is in between.
-// It also returns that limit if the caller would need an operator to go beyond it.
-func raisedTimeout(ctx context.Context, cl *client.Client, namespace string, before time.Duration) (value string, exceeded time.Duration) {
-	raised := 2 * before
-	most := longestTimeout(ctx, cl, namespace)
-	if before < most {
-		raised = min(raised, most)
-	} else if most != 0 && !cli.May(ctx, cl, "override-job") {
-		exceeded = most
+// raisedTimeout returns twice a task's timeout, up to its namespace's longest, which is 0 for none.
+// If the task had that much already, it returns the limit instead of a value.
+func raisedTimeout(before, most time.Duration) (value string, reached time.Duration) {
+	switch {
+	case most == 0:
+		return (2 * before).String(), 0
+	case before < most:
+		return min(2*before, most).String(), 0
 	}
-	return raised.String(), exceeded
+	return "", most
 }
 
 // longestTimeout returns a namespace's --max-timeout, or 0 if it has none or cannot be read.
@@ -233,8 +234,9 @@ func nextCommands(ctx context.Context, cl *client.Client, j *client.Job, f failu
 			}
 		}
 		commands = append(commands, "holdfast job retry "+j.ID+f.flags)
-		if f.exceeded != 0 {
-			lead = fmt.Sprintf("Namespace %s allows a timeout of at most %v. Shorten the tasks, or ask an operator to run", cli.Clean(j.Namespace), f.exceeded)
+		if f.longest != 0 {
+			lead = fmt.Sprintf("Namespace %s allows a timeout of at most %v. Shorten the tasks, or have an operator raise it during the retry with 'holdfast job update %s --timeout'. To retry",
+				cli.Clean(j.Namespace), f.longest, j.ID)
 		}
 	}
 	if retry(j, f); stuck != "" {

@@ -31,6 +31,6 @@ func CheckNewTimeout(n fsm.Namespace, timeout, before time.Duration, prefix stri
 }
 
 func timeoutTooLong(n fsm.Namespace, timeout time.Duration, location string) *problem.Error {
-	return problem.InvalidAt(location, "is %v, but namespace %s allows at most %v (its --max-timeout): give less; only an operator can go beyond that, with the --timeout of 'holdfast job update' or 'holdfast job retry'",
+	return problem.InvalidAt(location, "is %v, but namespace %s allows at most %v (its --max-timeout): give less; an operator can then raise it with 'holdfast job update --timeout'",
 		timeout, n.Name, n.Quota.MaxTimeout)
 }

@@ -145,7 +145,7 @@ func (m *Manager) revisedSpecs(c *pipeline.Caller, j *fsm.Job, cmd *fsm.RerunJob
 		spec := step.Template()
 		if req.Step != "" || slices.Contains(cmd.Steps, i) || cmd.Unsuccessful && j.Steps[i].State != fsm.Succeeded {
 			namespace, _ := fsm.FindNamespace(m.Host.State, j.Plan.Namespace)
-			if p := taskspec.CheckNewTimeout(namespace, time.Duration(req.Timeout), spec.Shape.RunTimeout, prefix); p != nil && !cmd.Operator {
+			if p := taskspec.CheckNewTimeout(namespace, time.Duration(req.Timeout), spec.Shape.RunTimeout, prefix); p != nil {
 				return nil, p
 			}
 			setLimits(spec, req, f)
