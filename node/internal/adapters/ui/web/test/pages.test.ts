@@ -78,8 +78,9 @@ test("a step links to its failed tasks", async () => {
   await visit(page, `jobs/${id}`);
   await see(page, "2 of 3, 1 failed");
   await page.getByRole("link", { name: "1 task" }).click();
-  await page.locator("td").getByRole("link", { name: "parse[1]" }).waitFor({ state: "detached" });
-  await see(page, "parse[2]", "td");
+  const tasks = page.locator("section.card", { has: page.getByRole("heading", { name: "Tasks", exact: true }) });
+  await tasks.getByRole("link", { name: "parse[1]" }).waitFor({ state: "detached" });
+  await tasks.getByRole("link", { name: "parse[2]" }).waitFor();
 });
 
 test("a refused form names the field and keeps its input", async () => {
