@@ -59,7 +59,7 @@ test("lists say why a task waits", async () => {
 test("a reason counts in CPUs", async () => {
   const { id } = await admin("POST", "tasks", { ...shell("huge", "true"), resources: { cpu_millis: 200_500 } });
   await visit(page, "queue");
-  await see(page, /huge.*has only [\d.]+ CPUs, the task wants 200\.5/, "tr");
+  await see(page, /huge.* only [\d.]+ CPUs, the task wants 200\.5/, "tr");
   await admin("POST", `tasks/${id}/cancel`);
   assertNoErrors();
 });
