@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -147,23 +145,7 @@ func collect(ctx context.Context, a *cli.App, cl *client.Client, call *cromwell.
 	case err != nil:
 		return call.Fail(fmt.Sprintf("cannot copy back the files of task %s: %s", t.ID, cli.Clean(err.Error())))
 	case t.Result != nil:
-		message, unseen := cutUnseenMounts(t.Result.Message)
-		a.WarnIfAny(unseen)
-		return call.Finish(code, cli.Clean(message))
+		return call.Finish(code, cli.Clean(t.Result.Message))
 	}
 	return call.Finish(code, "")
-}
-
-// unseenMountsNote starts the part of a result's message that names the file systems below the task's mounts.
-const unseenMountsNote = "it did not see what the host has mounted at "
-
-// cutUnseenMounts keeps that note out of a call's stderr. The call may have no use for those file
-// systems, and failOnStderr would fail it.
-func cutUnseenMounts(message string) (rest, note string) {
-	parts := strings.Split(message, "; ")
-	i := slices.IndexFunc(parts, func(part string) bool { return strings.HasPrefix(part, unseenMountsNote) })
-	if i < 0 {
-		return message, ""
-	}
-	return strings.Join(slices.Concat(parts[:i], parts[i+1:]), "; "), parts[i]
 }

@@ -16,14 +16,13 @@ import (
 // host account, the task reads and writes the directory under such a mount point, and gets no error.
 func warnOfUnseen(a *attempt.Attempt, mounts []mount) {
 	unseen := unseenBy(a.Spec.Mounts, mounts)
-	if len(unseen) == 0 || a.Spec.Workspace != "" {
+	if len(unseen) == 0 || a.Spec.Workspace != "" || isCromwellCall(a.Spec.Command) {
 		return
 	}
 	names := fmt.Sprintf("%.200q", unseen[0])
 	if more := len(unseen) - 1; more > 0 {
 		names += fmt.Sprintf(" and %d more", more)
 	}
-	// The command for Cromwell knows this warning by its first words.
 	warning := "it did not see what the host has mounted at " + names + ": a mount covers one file system, so mount that path too"
 	a.OnFinish(func(_ context.Context, exit *worker.Exit) {
 		// A message would take the place of a failure's hints.
@@ -32,6 +31,12 @@ func warnOfUnseen(a *attempt.Attempt, mounts []mount) {
 			exit.Message = strings.TrimPrefix(exit.Message+"; "+warning, "; ")
 		}
 	})
+}
+
+// isCromwellCall recognizes the command of holdfast cromwell submit by its $0. Released clients add a task's
+// warning to the call's stderr, so failOnStderr would fail a call that has no use for those file systems.
+func isCromwellCall(command []string) bool {
+	return len(command) > 3 && command[1] == "-c" && command[3] == "cromwell"
 }
 
 // unseenBy returns the host's mount points below some grants, except where another grant takes their place.
