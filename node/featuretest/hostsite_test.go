@@ -2,7 +2,9 @@ package featuretest
 
 import (
 	"fmt"
+	"os"
 	"os/user"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"testing"
@@ -16,7 +18,8 @@ import (
 // The host's own directory knows nobody, who is not in group 1.
 func TestBoundGroupsAreComparedWithTheHosts(t *testing.T) {
 	suite.Mark(t, suite.Full)
-	t.Parallel()
+	programs := t.TempDir()
+	t.Setenv("PATH", programs+":"+os.Getenv("PATH"))
 	nobody := accessMust(user.Lookup("nobody"))(t)
 	number := func(text string) uint32 { return uint32(accessMust(strconv.Atoi(text))(t)) }
 	lab := &accountLab{loginNode: loginOn(t, nodetest.Start(t, 1)[0])}
@@ -29,7 +32,11 @@ func TestBoundGroupsAreComparedWithTheHosts(t *testing.T) {
 	}
 	lab.ada, _ = lab.user(t, "ada", "submitter")
 	account := client.HostAccount{Name: "nobody", UID: number(nobody.Uid), GID: number(nobody.Gid), Groups: []client.HostGroup{{ID: 1}}, Home: "/nonexistent"}
+	// The account leaves group 1 after it is bound. A group that it never had would count as an admin's addition.
+	id := filepath.Join(programs, "id")
+	workersMust(t, os.WriteFile(id, []byte("#!/bin/sh\necho "+nobody.Gid+" 1\n"), 0o755))
 	lab.bind(t, account)
+	workersMust(t, os.Remove(id))
 	submit := func(kind string) string {
 		spec := client.TaskSpec{Command: []string{"id", "-G"}, HostAccount: true, Constraints: []client.Constraint{{Key: kind, Op: "exists"}}}
 		return accessMust(lab.ada.Submit(t.Context(), spec))(t).ID
