@@ -164,6 +164,7 @@ func TestRuntimesKeepLeftoversBesideTasks(t *testing.T) {
 	for _, name := range []string{"tmp", "shm", "result", "empty"} {
 		s.holdfast("workspace", "create", name, "--runtime", "native", "--image", "box:1", "--memory", "64MiB")
 	}
+	s.holdfast("nodes", "uncordon", s.cluster.Nodes[1].ID) // without another place, they would keep theirs for five minutes
 	s.sh("tmp", "echo kept >/tmp/file", "")
 	s.sh("shm", "echo kept >/dev/shm/file", "")
 	s.holdfast("workspace", "exec", "result", "--detach", "--tag", "build", "--", "echo", "built")
