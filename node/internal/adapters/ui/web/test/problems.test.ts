@@ -20,12 +20,25 @@ import {
   visit,
 } from "./harness";
 
-// It accepts every object and lists none.
+const keys = new Set<string>();
+
+function listing(prefix: string): string {
+  const listed = [...keys].filter((key) => key.startsWith(prefix));
+  const modified = `<LastModified>${new Date().toISOString()}</LastModified>`;
+  const entries = listed.map((key) => `<Contents><Key>${key}</Key>${modified}</Contents>`);
+  return `<ListBucketResult>${entries.join("")}</ListBucketResult>`;
+}
+
+// It keeps only the objects' keys. An object that it did not list would count as lost.
 const s3 = createServer((request, response) => {
+  const { pathname, searchParams } = new URL(request.url ?? "", origin);
   request.resume().on("end", () => {
+    const key = pathname.replace("/work/", "");
+    if (request.method === "PUT") keys.add(key);
+    if (request.method === "DELETE") keys.delete(key);
     response.setHeader("ETag", '"1"');
     response.setHeader("Last-Modified", new Date().toUTCString());
-    response.end(request.url?.includes("list-type") ? "<ListBucketResult/>" : "");
+    response.end(searchParams.has("list-type") ? listing(searchParams.get("prefix") ?? "") : "");
   });
 }).listen(0, "127.0.0.1");
 await once(s3, "listening");
