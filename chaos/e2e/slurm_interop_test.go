@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -170,6 +171,9 @@ func slurmFile(t *testing.T, name string) string {
 	return string(text)
 }
 
+// lateStep matches what Slurm's srun prints if its controller has not yet heard that the previous step has ended.
+var lateStep = regexp.MustCompile(`(?m)^srun: (Job \d+ step creation (temporarily|still) disabled, .*|Step created for job \d+)\n`)
+
 func TestInteropSlurmGivesTheSame(t *testing.T) {
 	needRoot(t)
 	ctx := bounded(t)
@@ -190,6 +194,9 @@ func TestInteropSlurmGivesTheSame(t *testing.T) {
 				done.Go(func() { got = ours.outcome(ctx, name, script) })
 				want := original.outcome(ctx, name, script)
 				done.Wait()
+				for file, text := range want {
+					want[file] = lateStep.ReplaceAllString(text, "")
+				}
 				if want["(error)"] != "" || strings.Contains(want["(output)"], "refused: ") {
 					t.Errorf("on Slurm: %s\n%s", want["(error)"], want["(output)"])
 				}
