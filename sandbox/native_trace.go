@@ -75,7 +75,7 @@ func (t *tracer) follow(pid int) error {
 		}
 		seized <- err
 		if err == nil {
-			t.run()
+			t.run(pid)
 		}
 	})
 	if err := <-seized; err != nil {
@@ -84,11 +84,12 @@ func (t *tracer) follow(pid int) error {
 	return nil
 }
 
-// run returns when no traced thread is left.
-func (t *tracer) run() {
+// run returns when the command has ended, which ends its sandbox. It cannot wait until nothing is left, because
+// WCLONE also matches a process without an exit signal, such as the heir, that this thread has started before.
+func (t *tracer) run(command int) {
 	for {
 		var status unix.WaitStatus
-		// WCLONE includes all that is traced, but no process that this thread once started.
+		// WCLONE includes all that is traced, but no ordinary process that this thread once started.
 		thread, err := unix.Wait4(-1, &status, unix.WCLONE|unix.WNOTHREAD, nil)
 		if errors.Is(err, unix.EINTR) {
 			continue
@@ -98,6 +99,8 @@ func (t *tracer) run() {
 		}
 		signal := 0
 		switch isEvent := status>>16 != 0; {
+		case !status.Stopped() && thread == command:
+			return
 		case !status.Stopped():
 			delete(t.paths, thread)
 			continue
