@@ -174,9 +174,11 @@ func TestInteropAutoscaler(t *testing.T) {
 	began, signals, retiredAt := time.Now(), total-scaledWorkers, 0
 	_, err = cl.RotateCA(ctx)
 	loginOK(t, err)
-	for i := range signals {
+	// Each phase of the rotation can wait for the lease of a killed worker, which may outlast the planned signals.
+	rotating := func() bool { return retiredAt == 0 && time.Since(began) < time.Minute }
+	for i := 0; i < signals || rotating(); i++ {
 		signal := syscall.SIGTERM
-		if kills := total / 2; (i+1)*kills/signals > i*kills/signals {
+		if kills := total / 2; i < signals && (i+1)*kills/signals > i*kills/signals {
 			signal = syscall.SIGKILL
 		}
 		// With half of the pool at work, the array advances too.
