@@ -59,12 +59,15 @@ func TestInteropGrade(t *testing.T) {
 		t.Errorf("creating the reserved namespace: %v", err)
 	}
 
-	interrupted, interrupt := context.WithCancel(ctx)
-	defer interrupt()
-	go c.Admin.RunSecurityGrade(interrupted)
 	await := func(what string, done func() bool) {
 		nodetest.Eventually(t, func() error { return map[bool]error{false: fmt.Errorf("waiting for %s", what)}[done()] })
 	}
+	// A new node reports its certificate a few seconds after it starts.
+	await("every node's certificate", func() bool { return fsm.KeyStatuses.Len(c.host.State) == len(c.all) })
+
+	interrupted, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	go c.Admin.RunSecurityGrade(interrupted)
 	await("a temporary user", func() bool { return fsm.Users.Len(c.host.State) > 0 })
 	if _, err := c.all[0].Admin.RunSecurityGrade(ctx); !client.IsConflict(err) {
 		t.Errorf("a second run: %v", err)
