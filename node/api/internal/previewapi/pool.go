@@ -120,7 +120,10 @@ func (p *portPool) send(r *http.Request, key string, dial portDialer) (*http.Res
 	out := r.Clone(r.Context())
 	out.URL.Host = key
 	if r.Body != nil {
-		out.Body = io.NopCloser(r.Body) // a failed dial would close it
+		// The transport reads once more after the body's end. By then an HTTP/1 server may have
+		// closed the body, and the error would cut off the response. MultiReader remembers the end.
+		body := io.MultiReader(r.Body)
+		out.Body = io.NopCloser(body) // a failed dial would close it
 	}
 	resp, err := sendOnce(transport, out, func(ctx context.Context) (net.Conn, error) { return p.connect(ctx, key, dial) })
 	if err != nil || resp.StatusCode == http.StatusSwitchingProtocols {

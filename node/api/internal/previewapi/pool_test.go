@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -132,5 +133,47 @@ func TestStreamsAndLongPollsLeaveTurns(t *testing.T) {
 		p.expect("GET", "/", nil)
 		poll(spareTurns)
 		p.expect("GET", "/", errPortBusy)
+	})
+}
+
+// closingBody is closed after its last byte. An HTTP/1 server does that once the response begins.
+type closingBody struct{ io.ReadCloser }
+
+func (b closingBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err == io.EOF {
+		_ = b.Close()
+	}
+	return n, err
+}
+
+func TestResponseOutlivesTheBodyOfItsRequest(t *testing.T) {
+	withScriptedPort(t, func(p *scriptedPort) {
+		r, err := http.ReadRequest(bufio.NewReader(strings.NewReader("POST http://localhost/ HTTP/1.1\r\nContent-Length: 5\r\n\r\nhello")))
+		if err != nil {
+			p.Fatal(err)
+		}
+		r.RequestURI = ""
+		r.Body = closingBody{r.Body}
+
+		ours, theirs := net.Pipe()
+		go func() {
+			defer theirs.Close()
+			received, err := http.ReadRequest(bufio.NewReader(theirs))
+			if err != nil {
+				return
+			}
+			body, _ := io.ReadAll(received.Body) // a failure shows in the echo
+			synctest.Wait()                      // the transport has finished with the request
+			_, _ = io.WriteString(theirs, "HTTP/1.1 200 OK\r\n\r\n"+string(body))
+		}()
+		resp, err := p.pool.send(r, "task:80", func(context.Context, func()) (net.Conn, error) { return ours, nil })
+		if err != nil {
+			p.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if echo, err := io.ReadAll(resp.Body); err != nil || string(echo) != "hello" {
+			p.Errorf("got %q, %v; want the request's body", echo, err)
+		}
 	})
 }
