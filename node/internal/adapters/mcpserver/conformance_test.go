@@ -3,6 +3,8 @@
 package mcpserver_test
 
 import (
+	"bytes"
+	"io"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
@@ -32,6 +34,11 @@ func startForSuite(t *testing.T) (*url.URL, string, func(name string, args ...st
 		r.SetURL(origin)
 		r.Out.Host = r.In.Host
 		r.Out.Header.Set("Authorization", "Bearer "+n.AdminToken)
+		if r.Out.Body != nil {
+			// The response would close the incoming body under the transport, which then drops the connection.
+			body, _ := io.ReadAll(r.Out.Body) // a short body fails the request
+			r.Out.Body = io.NopCloser(bytes.NewReader(body))
+		}
 	}})
 	t.Cleanup(proxy.Close)
 	for name, value := range map[string]any{"rate_limit.mcp": 0, "http.cors_origins": []string{proxy.URL}} {
