@@ -78,12 +78,19 @@ func tlsConfig(caPin string, caPEM []byte, now func() time.Time) (*tls.Config, e
 		v.cas = cas
 	}
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13,
+		MinVersion:       tls.VersionTLS13,
+		CurvePreferences: keyExchanges(),
 		// The library would compare names; VerifyConnection checks more than
 		// it would, and runs on resumed sessions as well.
 		InsecureSkipVerify: true,
 		VerifyConnection:   v.verify,
 	}, nil
+}
+
+// keyExchanges returns Go's default ones. Left to its default, Go also sends a P-384 key share, which no node uses:
+// they all choose X25519MLKEM768. The tables for that share would take a fifth of a short command's CPU time.
+func keyExchanges() []tls.CurveID {
+	return []tls.CurveID{tls.X25519MLKEM768, tls.SecP256r1MLKEM768, tls.SecP384r1MLKEM1024, tls.CurveP384, tls.CurveP521, tls.X25519, tls.CurveP256}
 }
 
 func parseCerts(text []byte) ([]*x509.Certificate, error) {
