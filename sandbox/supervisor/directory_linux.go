@@ -16,6 +16,8 @@ const (
 	argumentsFile = Dir + "/arguments"
 	// environFile has the submitter's variables, for the commands that are started from outside.
 	environFile = Dir + "/environment"
+	// sessionEnvironFile has the variables of an interactive job's own srun, which /proc does not show.
+	sessionEnvironFile = Dir + "/session"
 	// pidsFile names the supervisor and the script. Clients wait until it is not empty.
 	pidsFile   = Dir + "/pids"
 	turnPrefix = Dir + "/turn."

@@ -77,14 +77,17 @@ func refuse(format string, args ...any) error { return refusal{fmt.Errorf(format
 // errorCode is the exit code after an error. The caller of srun can choose another.
 var errorCode = 1
 
-func exit(program string, err error) {
+func exit(program string, err error) { os.Exit(reportError(program, err)) }
+
+// reportError returns the exit code for an error, which may be nil.
+func reportError(program string, err error) int {
 	if code, silent := errors.AsType[exitCode](err); silent || err == nil {
-		os.Exit(int(code))
+		return int(code)
 	}
 	message := fmt.Sprintf("%s: error: %v", program, err)
 	if _, refused := errors.AsType[refusal](err); refused {
 		FailJob(message)
 	}
 	fmt.Fprintln(os.Stderr, message)
-	os.Exit(errorCode)
+	return errorCode
 }

@@ -29,6 +29,13 @@ const (
 // hasSession reports whether this supervisor waits for the command of an interactive job.
 func (s *supervisor) hasSession() bool { return s.Interactive && s.member.rank == 0 }
 
+// isSessionStep reports whether a process that asks for a turn does so in runSessionStep.
+func (s *supervisor) isSessionStep(pid int) bool {
+	return s.session != awaited && pid == s.sessionPID && callsSrun(s.Arguments)
+}
+
+func callsSrun(command []string) bool { return len(command) > 0 && command[0] == Srun }
+
 func (s *supervisor) awaitSession() {
 	s.code = interruptedCode
 	s.after(clientTimeout, func() {
@@ -42,7 +49,7 @@ func (s *supervisor) awaitSession() {
 func (s *supervisor) serveSession(verb, argument string) {
 	switch verb {
 	case "attach", "hold":
-		s.session = attached
+		s.session, s.sessionPID = attached, number(argument)
 		go func() {
 			if await, err := watchProcess(number(argument)); err == nil {
 				await()
@@ -87,33 +94,68 @@ func runInteractive() error {
 	if err := tell("attach", os.Getpid()); err != nil {
 		return err
 	}
-	// In a terminal, Ctrl-C is for the command alone. Unlike Ignore, this is not inherited.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGINT, syscall.SIGQUIT)
-	code := 1
-	pid, err := startInteractive()
-	if err == nil {
-		code = awaitChild(pid)
-	}
+	code := reportError("slurmstepd", runSession())
 	_ = tell("result", code) // a job that is being stopped has its own result
-	return cmp.Or(err, error(exitCode(code)))
+	return exitCode(code)
 }
 
-func startInteractive() (pid int, err error) {
+func runSession() error {
 	settings, err := readSettings()
 	arguments, argumentsErr := os.ReadFile(argumentsFile)
 	submitters, environErr := os.ReadFile(environFile)
 	if err := cmp.Or(err, argumentsErr, environErr); err != nil {
-		return 0, err
+		return err
 	}
 	settings.adopt()
-	env := jobEnviron()
-	env.set("SLURM_STEP_ID SLURM_STEPID", "0")
-	files, err := env.jobStreams().open(env)
-	if err != nil {
-		return 0, err
-	}
+	job := jobEnviron()
+	job.set("SLURM_STEP_ID SLURM_STEPID", "0")
 	command := strings.Split(string(arguments), "\x00")
-	env = env.withSubmitters(strings.Split(string(submitters), "\x00"))
+	env := job.withSubmitters(strings.Split(string(submitters), "\x00"))
+	if callsSrun(command) && !isTerminal(os.Stdin) {
+		return exitCode(reportError("srun", runSessionStep(command[1:], env)))
+	}
+	// An interactive shell ignores SIGTERM. This process does not, and its end hangs up the terminal.
+	// The srun of 0.13.0 may also name its command directly.
+	files, err := job.jobStreams().open(job)
+	if err != nil {
+		return err
+	}
+	// In a terminal, Ctrl-C is for the command alone. Unlike Ignore, this is not inherited.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGINT, syscall.SIGQUIT)
 	command[0] = orInDirectory(command[0], env["PATH"])
-	return startTask(command, env, files, false)
+	pid, err := startTask(command, env, files, false)
+	if err != nil {
+		return err
+	}
+	return exitCode(awaitChild(pid))
+}
+
+// runSessionStep is the job's own srun. Starting srunStub for it would take three more programs, and a sixth of a short job's time.
+func runSessionStep(words []string, env environ) error {
+	l, err := awaitSessionTurn(env)
+	if err != nil {
+		return refusal{err}
+	}
+	os.Clearenv() // srun passes its own variables on to its other nodes
+	err = l.run(words)
+	if l.terminated { // the job was stopped, whatever its tasks have made of that
+		reportError("srun", err)
+		return exitCode(terminatedCode)
+	}
+	return err
+}
+
+func awaitSessionTurn(env environ) (*launch, error) {
+	if err := os.WriteFile(sessionEnvironFile, []byte(strings.Join(env.list(), "\x00")), 0o600); err != nil {
+		return nil, err
+	}
+	pipe, err := openTurnPipe()
+	if err != nil {
+		return nil, err
+	}
+	defer pipe.Close()
+	if err := tell("step", os.Getpid()); err != nil {
+		return nil, err
+	}
+	return awaitGrant(pipe, os.Stderr)
 }

@@ -22,6 +22,8 @@ type launch struct {
 	Caller environ
 	Step   int
 	Places []place
+
+	terminated bool // srun has got SIGTERM
 }
 
 // runStep is srun once its turn has come. It takes the number of the descriptor that has its grant.
@@ -32,8 +34,16 @@ func runStep(descriptor string, words []string) error {
 	pipe := os.NewFile(uintptr(number(descriptor)), "turn")
 	l, err := readGrant(pipe)
 	pipe.Close()
-	job, jobErr := readDefaults()
-	if err := cmp.Or(err, jobErr); err != nil {
+	if err != nil {
+		return refusal{err}
+	}
+	return l.run(words)
+}
+
+// run takes srun's arguments, and returns once the step has ended.
+func (l *launch) run(words []string) error {
+	job, err := readDefaults()
+	if err != nil {
 		return refusal{err}
 	}
 	l.Words = words

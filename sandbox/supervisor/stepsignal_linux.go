@@ -24,15 +24,11 @@ func signalStep(name string, step int) error {
 	if self := awaitMembership(); self.rank > 0 {
 		return self.signalStepOnFirst(name, step)
 	}
-	pipeName := turnPrefix + strconv.Itoa(os.Getpid())
-	if err := syscall.Mkfifo(pipeName, 0o600); err != nil && !errors.Is(err, os.ErrExist) {
-		return fmt.Errorf("create %s: %w", pipeName, err)
-	}
-	defer os.Remove(pipeName)
-	pipe, err := os.OpenFile(pipeName, os.O_RDWR, 0)
+	pipe, err := openTurnPipe()
 	if err != nil {
 		return err
 	}
+	defer os.Remove(pipe.Name())
 	defer pipe.Close()
 	if err := tell("signal", fmt.Sprint(os.Getpid(), step, " "+name)); err != nil {
 		return err
@@ -188,6 +184,15 @@ func (s *supervisor) timeOut(t *turn) {
 			s.signalTasks(t, syscall.SIGKILL)
 		}
 	})
+}
+
+// openTurnPipe creates the named pipe on which the supervisor responds to this process.
+func openTurnPipe() (*os.File, error) {
+	name := turnPrefix + strconv.Itoa(os.Getpid())
+	if err := syscall.Mkfifo(name, 0o600); err != nil && !errors.Is(err, os.ErrExist) {
+		return nil, fmt.Errorf("create %s: %w", name, err)
+	}
+	return os.OpenFile(name, os.O_RDWR, 0)
 }
 
 // respond writes a line to the named pipe on which a process waits, unless that has gone.

@@ -35,8 +35,10 @@ type supervisor struct {
 	steps   stepQueue
 	relayed map[int]int   // process groups that get SIGTERM through their srun, and its process
 	sruns   map[int]*turn // the processes of the steps that wait or run
-	session session
 	warning warning
+
+	session    session
+	sessionPID int // the process that has attached
 
 	member   membership
 	follower follower

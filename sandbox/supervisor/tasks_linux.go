@@ -105,6 +105,7 @@ func (s *step) runTasks(l *launch, env environ) error {
 		case event := <-g.events:
 			event()
 		case received := <-signals:
+			l.terminated = l.terminated || received == syscall.SIGTERM
 			g.orderAll(order{Signal: received.(syscall.Signal)})
 		}
 	}

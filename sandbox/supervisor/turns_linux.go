@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"bufio"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -20,14 +21,13 @@ const leftoverDelay = 100 * time.Millisecond
 // leftoverPause separates the rounds in which a step's remaining processes are killed, since they may fork meanwhile.
 const leftoverPause = time.Second
 
-// addStep takes the process of a srunStub.
+// addStep takes the process of a srunStub, or of runSessionStep.
 func (s *supervisor) addStep(pid int) {
-	const stubWords = 3 // bash -p srun
 	defer collectGarbage()
-	words, wordsErr := procList(pid, "cmdline")
-	variables, variablesErr := procList(pid, "environ")
-	if wordsErr != nil || variablesErr != nil || len(words) < stubWords {
-		s.dropStep(pid, cmp.Or(wordsErr, variablesErr, error(syscall.ESRCH)))
+	words, wordsErr := s.argumentsOf(pid)
+	variables, variablesErr := s.variablesOf(pid)
+	if err := cmp.Or(wordsErr, variablesErr); err != nil {
+		s.dropStep(pid, err)
 		return
 	}
 	await, err := watchProcess(pid)
@@ -38,7 +38,7 @@ func (s *supervisor) addStep(pid int) {
 	t, caller := &turn{pid: pid}, parseEnviron(variables)
 	s.sruns[pid] = t
 	// An invalid step starts at once, and reports that itself. So does one on another node, which then calls srun on the first.
-	if step, err := s.parseStep(words[stubWords:], caller, s.env); err == nil && s.member.rank == 0 {
+	if step, err := s.parseStep(words, caller, s.env); err == nil && s.member.rank == 0 {
 		t.describe(step, caller)
 	}
 	due := s.steps.add(t)
@@ -48,6 +48,28 @@ func (s *supervisor) addStep(pid int) {
 	}
 	s.grant(due)
 	go s.awaitSrun(pid, await)
+}
+
+// argumentsOf returns those of an srun that waits for its turn.
+func (s *supervisor) argumentsOf(pid int) ([]string, error) {
+	const stubWords = 3 // bash -p srun
+	if s.isSessionStep(pid) {
+		return s.Arguments[1:], nil
+	}
+	words, err := procList(pid, "cmdline")
+	if len(words) < stubWords {
+		return nil, cmp.Or(err, error(syscall.ESRCH))
+	}
+	return words[stubWords:], err
+}
+
+// variablesOf returns those of an srun that waits for its turn.
+func (s *supervisor) variablesOf(pid int) ([]string, error) {
+	if !s.isSessionStep(pid) {
+		return procList(pid, "environ")
+	}
+	text, err := os.ReadFile(sessionEnvironFile)
+	return strings.Split(string(text), "\x00"), err
 }
 
 func (s *supervisor) awaitSrun(pid int, await func()) {
@@ -82,7 +104,7 @@ func (s *supervisor) grant(turns []*turn) {
 		if t.toldWait {
 			respond(t.pid, "srun: Step created for job "+s.env["SLURM_JOB_ID"])
 		}
-		variables, err := procList(t.pid, "environ")
+		variables, err := s.variablesOf(t.pid)
 		if err != nil {
 			s.dropStep(t.pid, err)
 			continue
@@ -100,6 +122,21 @@ func (s *supervisor) grant(turns []*turn) {
 			text := string(places) + "\x00" + strings.Join(variables, "\x00")
 			fmt.Fprintf(pipe, "\n%d %d\n%s", t.number, len(text), text) // it fails only if the step has been killed
 		}()
+	}
+}
+
+// awaitGrant reads a turn's pipe as srunStub does. It prints the lines that come before the grant.
+func awaitGrant(pipe io.Reader, messages io.Writer) (*launch, error) {
+	lines := bufio.NewReader(pipe)
+	for {
+		line, err := lines.ReadString('\n')
+		if err != nil {
+			return nil, err
+		}
+		if line == "\n" {
+			return readGrant(lines)
+		}
+		fmt.Fprint(messages, line)
 	}
 }
 
