@@ -28,7 +28,7 @@ type Service struct {
 
 	mu       sync.Mutex
 	targets  map[attempt.Ref]*target
-	starting map[attempt.Ref]chan struct{} // workspaces; closed when the sandbox runs or the attempt ends
+	starting map[attempt.Ref]chan struct{} // workspaces and Slurm jobs; closed when the sandbox runs or the attempt ends
 }
 
 // Workspace is the life cycle's part in the sessions of one attempt of a workspace.
@@ -143,7 +143,7 @@ func (s *Service) Accept(a *attempt.Attempt, w Workspace) {
 		delete(s.targets, a.Ref())
 		s.endStart(a.Ref())
 	})
-	if w != nil {
+	if w != nil || a.Spec.Slurm != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.starting[a.Ref()] = make(chan struct{})
@@ -158,10 +158,10 @@ func (s *Service) endStart(ref attempt.Ref) {
 	}
 }
 
-// startWait is how long a session waits for a workspace's sandbox, before its server has to ask again.
+// startWait is how long a session waits for a starting sandbox, before its server has to ask again.
 const startWait = time.Second
 
-// awaitStart spares a workspace's first request the pause between the server's tries.
+// awaitStart spares a workspace's first request, and the command of an srun, the pause between the server's tries.
 func (s *Service) awaitStart(ctx context.Context, ref attempt.Ref) {
 	s.mu.Lock()
 	started := s.starting[ref]

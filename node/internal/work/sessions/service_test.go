@@ -46,3 +46,20 @@ func TestSessionWaitsForAStartingWorkspace(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyASlurmJobsSessionWaitsForAStartingTask(t *testing.T) {
+	for spec, want := range map[*fsm.Spec]time.Duration{{}: 0, {Slurm: &fsm.SlurmJob{}}: startWait} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &Service{pools: newPools(0), targets: map[attempt.Ref]*target{}, starting: map[attempt.Ref]chan struct{}{}}
+			a := &attempt.Attempt{Host: &feature.Host{}}
+			a.Spec = spec
+			s.Accept(a, nil)
+			defer a.Close()
+			began := time.Now()
+			s.awaitStart(t.Context(), a.Ref())
+			if waited := time.Since(began); waited != want {
+				t.Errorf("waited %s, want %s", waited, want)
+			}
+		})
+	}
+}
