@@ -26,6 +26,9 @@ const (
 	reconnectPause = 500 * time.Millisecond
 )
 
+// ErrNotRunning is wrapped by ExecResumable if the task has ended or has not started in time, and the command has certainly not run.
+var ErrNotRunning = errors.New("the task is not running")
+
 // ExecResume names a resumable command, and says where a request continues it.
 type ExecResume struct {
 	ID         string `json:"id" minLength:"16" maxLength:"64" doc:"Random, and the same in each request for the command"`
@@ -69,7 +72,10 @@ func (c *Client) ExecResumable(ctx context.Context, task string, req ExecRequest
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case at.Connection == 1 && HasCode(err, CodeInvalid):
-			return c.Exec(ctx, task, req, streams)
+			result, err = c.Exec(ctx, task, req, streams)
+			return result, markNotRunning(err)
+		case at.Connection == 1 && !mayResumeAfter(err):
+			return nil, markNotRunning(err)
 		case !mayResumeAfter(err):
 			return nil, err
 		case heard:
@@ -85,6 +91,19 @@ func (c *Client) ExecResumable(ctx context.Context, task string, req ExecRequest
 		}
 	}
 }
+
+// markNotRunning takes the error of a command's only request. After an earlier one, the command might have run.
+func markNotRunning(err error) error {
+	if HasCode(err, CodeConflict) {
+		return notRunningError{err}
+	}
+	return err
+}
+
+// notRunningError has only the server's text, which says more than ErrNotRunning's.
+type notRunningError struct{ error }
+
+func (e notRunningError) Unwrap() []error { return []error{e.error, ErrNotRunning} }
 
 // mayResumeAfter is false for a refusal, such as that of a task which has ended.
 func mayResumeAfter(err error) bool {

@@ -65,7 +65,7 @@ func (in *invocation) join(ctx context.Context, id, task string) error {
 	if task != "" && task != row.Task.ID {
 		return fmt.Errorf("job %s is not that of salloc: your connection settings have changed since", id)
 	}
-	result, err := in.execAttached(ctx, row.Task.ID, req)
+	result, err := in.execAttached(ctx, row.Task.ID, req, func() {})
 	if err != nil {
 		return err
 	}

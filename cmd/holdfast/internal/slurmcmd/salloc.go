@@ -145,7 +145,9 @@ type allocation struct {
 
 // holdJob waits for a job to start. ctx bounds only that wait.
 func (in *invocation) holdJob(ctx context.Context, job string) (*allocation, error) {
-	task, err := in.awaitStart(ctx, job)
+	started := in.announceWait(ctx, job)
+	task, err := in.awaitTask(ctx, job, in.isLive)
+	started()
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"path"
 	"slices"
+	"sync"
 	"time"
 
 	"holdfast/client"
@@ -102,11 +103,21 @@ func (in *invocation) srun(ctx context.Context) error {
 }
 
 func (in *invocation) runStep(ctx context.Context, job string) (*client.ExecResult, error) {
-	task, err := in.awaitStart(ctx, job)
+	started := in.announceWait(ctx, job)
+	defer started()
+	// The request waits at the node while the sandbox starts, so the command starts together with the supervisor.
+	task, err := in.awaitTask(ctx, job, isAssigned)
 	if err != nil {
 		return nil, err
 	}
-	result, err := in.execAttached(ctx, task, client.ExecRequest{Command: supervisor.StepCommand})
+	step := client.ExecRequest{Command: supervisor.StepCommand}
+	result, err := in.execAttached(ctx, task, step, started)
+	if errors.Is(err, client.ErrNotRunning) { // a server waits for only a minute
+		if task, err = in.awaitTask(ctx, job, in.isLive); err != nil {
+			return nil, err
+		}
+		result, err = in.execAttached(ctx, task, step, started)
+	}
 	if err == nil {
 		// This ends the task, which may cut off the response. Without it, the job ends a minute later.
 		_, _ = in.api.Exec(ctx, task, client.ExecRequest{Command: supervisor.FinishCommand, Timeout: client.Duration(time.Second)}, nil)
@@ -114,8 +125,8 @@ func (in *invocation) runStep(ctx context.Context, job string) (*client.ExecResu
 	return result, err
 }
 
-// execAttached runs a command with srun's streams.
-func (in *invocation) execAttached(ctx context.Context, task string, req client.ExecRequest) (*client.ExecResult, error) {
+// execAttached runs a command with srun's streams. It calls started before the first output.
+func (in *invocation) execAttached(ctx context.Context, task string, req client.ExecRequest, started func()) (*client.ExecResult, error) {
 	terminal := in.given.Has("pty")
 	if terminal {
 		req.Terminal = new(execcmd.TerminalSize())
@@ -123,6 +134,11 @@ func (in *invocation) execAttached(ctx context.Context, task string, req client.
 	streams, restore := execcmd.Streams(ctx, in.App, true, terminal)
 	if in.InTTY && !terminal {
 		streams.Stdin = whileInForeground(streams.Stdin)
+	}
+	takeTerminal := streams.Started
+	streams.Started = func(notice string) {
+		started()
+		takeTerminal(notice)
 	}
 	result, err := in.api.ExecResumable(ctx, task, req, streams, in.tellReconnect)
 	restore()
@@ -150,36 +166,63 @@ func (in *invocation) abandon(ctx context.Context, job string) {
 	_, _ = in.api.CancelJob(ctx, job)
 }
 
-// awaitStart returns the job's task once its command runs.
-func (in *invocation) awaitStart(ctx context.Context, id string) (task string, err error) {
-	var final error
-	begun, told := time.Now(), in.given.Has("quiet")
-	err = startPace.For(ctx, "the job's start", func() error {
-		var job *client.Job
-		job, final = taskio.Persist(ctx, in.App, id, func() (*client.Job, error) { return in.api.Job(ctx, id) })
-		if final != nil {
-			return nil
+// announceWait says why a job waits, unless it starts within a second. Nothing is printed after started has returned.
+func (in *invocation) announceWait(ctx context.Context, id string) (started func()) {
+	if in.given.Has("quiet") {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var announcer sync.WaitGroup
+	announcer.Go(func() {
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return
+		}
+		job, err := in.api.Job(ctx, id) // the wait itself reports an error
+		if err == nil && !job.Terminal() {
+			in.notice("job %d queued and waiting for resources: %s", slurm.Number(id), cmp.Or(job.Steps[0].Reason, "it is starting"))
+		}
+	})
+	return func() {
+		cancel()
+		announcer.Wait()
+	}
+}
+
+// readiness is a test for a task that has a node. An error ends the wait.
+type readiness func(ctx context.Context, task string) (bool, error)
+
+func isAssigned(context.Context, string) (bool, error) { return true, nil }
+
+// isLive reports whether a task's command runs.
+func (in *invocation) isLive(ctx context.Context, task string) (bool, error) {
+	t, err := in.api.Get(ctx, task)
+	if client.IsForbidden(err) {
+		return false, err
+	}
+	return err == nil && t.Live != nil, nil
+}
+
+// awaitTask returns the job's task once it has a node, and is ready.
+func (in *invocation) awaitTask(ctx context.Context, id string, isReady readiness) (string, error) {
+	for began := time.Now(); ; {
+		job, err := taskio.Persist(ctx, in.App, id, func() (*client.Job, error) { return in.api.Job(ctx, id) })
+		if err != nil {
+			return "", err
 		}
 		step := job.Steps[0]
 		if job.Terminal() {
-			final = fmt.Errorf("job %d did not start: %s", slurm.Number(id), step.Reason)
-			return nil
+			return "", fmt.Errorf("job %d did not start: %s", slurm.Number(id), step.Reason)
 		}
-		if task = step.Task; step.Tasks.Running > 0 {
-			t, err := in.api.Get(ctx, task)
-			if client.IsForbidden(err) {
-				final = err
-				return nil
-			}
-			if err == nil && t.Live != nil {
-				return nil
+		if step.Tasks.Running > 0 {
+			ready, err := isReady(ctx, step.Task)
+			if ready || err != nil {
+				return step.Task, err
 			}
 		}
-		if !told && time.Since(begun) > time.Second {
-			told = true
-			in.notice("job %d queued and waiting for resources: %s", slurm.Number(id), cmp.Or(step.Reason, "it is starting"))
+		if err := startPace.Sleep(ctx, time.Since(began)); err != nil {
+			return "", err
 		}
-		return errors.New("it waits")
-	})
-	return task, cmp.Or(final, err)
+	}
 }
