@@ -100,6 +100,9 @@
 // Work that is still wanted is recalled instead of superseded (task_recall.go). Its attempt counts
 // until the worker reports it, and the task is ready again at once if that had not begun.
 //
+// Short tasks of an array are assigned before there is room for them, and look queued until they have
+// begun (task_early.go). Only one that has certainly not begun gets the same attempt number again.
+//
 // A gang is one task in the queue, and several on its workers (task_gang.go).
 //
 // The state does not decide why a task waits. Package node/internal/work/waiting derives that.

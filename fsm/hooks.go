@@ -136,8 +136,8 @@ func (m *machine) afterReport(t *task) {
 	m.noteReportedEnd(t)
 }
 
-// onHeldReturned follows a report in which a worker gave back unstarted tasks of a held step.
-func (m *machine) onHeldReturned(step StepRef) {
+// onReturned follows a report in which a worker gave back early tasks, or unstarted ones of a held step.
+func (m *machine) onReturned(step StepRef) {
 	m.withdrawReturned(step)
 }
 

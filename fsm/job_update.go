@@ -83,6 +83,8 @@ var CmdUpdateJob = DefineCommand(27, "update_job", RerunLevel, func(tx *Tx, c *U
 func (m *machine) recallUpdated(t *task, c *UpdateJob) {
 	switch {
 	case t == nil || t.state != Running:
+	case t.early:
+		m.recall(t, "its job was changed before it began", c.Limits)
 	case t.shape.Held:
 		m.recall(t, "its job was held before it began", c.Limits)
 	case c.Limits != TaskLimits{}:
@@ -153,12 +155,15 @@ func (m *machine) withdrawHeld(j *Job, step int) {
 	}
 }
 
-// withdrawReturned is withdrawHeld after a worker has given tasks of a step back.
+// withdrawReturned is withdrawHeld and withdrawExcess after a worker has given tasks of a step back.
 func (m *machine) withdrawReturned(ref StepRef) {
 	j, ok := m.editJob(ref.Job)
 	if !ok || uint(ref.Step) >= uint(len(j.Steps)) {
 		return
 	}
 	m.withdrawHeld(&j, ref.Step)
+	if m.cluster.Level >= EarlyLevel {
+		m.withdrawExcess(&j, ref.Step)
+	}
 	m.advanceJob(j)
 }

@@ -395,3 +395,6 @@ const ReuseSearchLevel = 14
 
 // GangLevel is the feature level of Shape.Gang.
 const GangLevel = 14
+
+// EarlyLevel is the feature level of early tasks, and of Shape.Unbatched.
+const EarlyLevel = 14

@@ -80,7 +80,7 @@ func (f *Filter) matches(m *machine, t *task) bool {
 	if t.shape.Gang.Follows() && !f.Followers {
 		return false
 	}
-	state := t.state
+	state := t.shownState()
 	if f.ByCommand {
 		command, _ := m.commandOf(t)
 		if command.First != 0 {

@@ -12,6 +12,7 @@ import (
 type PlanView struct {
 	Now     int64  // the state's time, Unix ns
 	Level   uint32 // the cluster's feature level
+	Early   int    // tasks that are early on some node
 	Workers []WorkerView
 	Classes []ClassView
 
@@ -79,6 +80,7 @@ func (s *State) PlanView(perClass, classes int) PlanView {
 	v := PlanView{Now: m.now, Level: m.cluster.Level, Workers: make([]WorkerView, 0, len(m.nodeOrder))}
 	waiver := m.reserveWaiver()
 	for _, n := range m.nodeOrder {
+		v.Early += n.early.n
 		if m.takesTasks(n) {
 			w := m.viewWorker(n)
 			w.Devices.Waiver = waiver

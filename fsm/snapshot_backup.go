@@ -15,7 +15,7 @@ func (t *task) makePortable(now int64) {
 	if t.state != Running {
 		return
 	}
-	t.state, t.node = Queued, nil
+	t.state, t.node, t.early = Queued, nil, false
 	t.dueAt, t.ready = now, true
 }
 

@@ -69,6 +69,7 @@ func appendTask(b []byte, t *task) []byte {
 		f.Int(360, p.Count)
 		f.Int(361, p.LostMillis)
 	}
+	f.Bool(920, t.early)
 	return f.Done()
 }
 

@@ -112,6 +112,9 @@ func (r *taskReader) decode(b []byte, t *task) error {
 			t.preempted = &Preemptions{Count: int64(w.Uint(1 << 62))}
 		case 361:
 			t.preempted = &Preemptions{Count: t.preemptions().Count, LostMillis: int64(w.Uint(1<<63 - 1))}
+		case 920:
+			t.early = w.Bool()
+			t.awaitsTurn = t.early
 		default:
 			f.Unknown(&w, "the task")
 		}
@@ -166,6 +169,8 @@ func (t *task) check(m *machine) error {
 		problem = "it has no spec"
 	case (t.state == Running) != (t.node != nil):
 		problem = "its state and its node contradict each other"
+	case t.early && (t.state != Running || t.attempt == 0):
+		problem = "it is early without an attempt"
 	case t.ready && t.state != Queued:
 		problem = "it is ready but not queued"
 	case t.state.Terminal() != (t.finishSeq != 0) || t.finishSeq > m.finishSeq:

@@ -80,6 +80,10 @@ type AttemptReport struct {
 	// Unstarted means that the worker gives the attempt back without having begun its command. From
 	// RecallLevel on. See also isFailedLaunch.
 	Unstarted bool `cbor:"310,keyasint,omitempty"`
+
+	// Ticket comes with the return of an early task, and Next is one that has taken over the reservation.
+	Ticket uint64 `cbor:"920,keyasint,omitempty"`
+	Next   TaskID `cbor:"921,keyasint,omitempty"`
 }
 
 // Report ends attempts of one worker's incarnation. Only the current attempt

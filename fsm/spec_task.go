@@ -135,6 +135,9 @@ type Shape struct {
 	// BatchSize is how many tasks of an array may take turns in one reservation: see taskBatch.
 	BatchSize uint32 `cbor:"100,keyasint,omitempty" level:"6,batch"`
 
+	// Unbatched asks for a new sandbox for each task of an array, and that none be early.
+	Unbatched bool `cbor:"920,keyasint,omitempty" level:"14,batch"`
+
 	// Held keeps the task from starting another attempt. Only UpdateJob sets it.
 	Held bool `cbor:"30,keyasint,omitempty" level:"8,held"`
 

@@ -160,6 +160,10 @@ func decodeReport(b []byte, rs []AttemptReport) (node []byte, incarnation uint64
 						r.Result = readAttemptResult(&w)
 					case 310:
 						r.Unstarted = w.Bool()
+					case 920:
+						r.Ticket = w.Uint(1<<64 - 1)
+					case 921:
+						r.Next = TaskID(w.Uint(maxTaskID))
 					default:
 						rf.Unknown(&w, "an attempt's report")
 					}

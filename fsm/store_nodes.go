@@ -17,6 +17,7 @@ type node struct {
 	batches    []taskBatch // replaced whole, because snapshots share it
 
 	running  taskList  // those that hold a reservation
+	early    taskList  // see task.early
 	awaiting int       // tasks that await their turn in a batch
 	used     Resources // by running and stopping attempts; the latter hold no disk
 	cpuLimit int64     // see WorkerView.CPULimitMillis

@@ -95,7 +95,7 @@ type Counts struct {
 	Running  int
 	Totals       // terminal, over the cluster's life
 	Ready    int // queued and may be assigned
-	Waiting  int // queued, but not ready: in a backoff, postponed, or with an attempt that is stopping
+	Waiting  int // queued, but not ready: in a backoff, postponed, early, or with an attempt that is stopping
 	Kept     int // terminal and not forgotten
 }
 

@@ -41,14 +41,15 @@ type task struct {
 	state       TaskState
 	reason      EndReason
 	ready       bool // Queued, due, and in its class's line
+	early       bool // Running without a reservation, and shown as Queued: see task_early.go
 
 	// Derived: never in a snapshot.
-	prev, next *task  // in its class's line, its node's running tasks, or the finished tasks
+	prev, next *task  // in its class's line, its node's running or early tasks, or the finished tasks
 	timerPos   int32  // in machine.timers, 0 = none
 	backPos    int32  // in class.back, 0 = none
 	gen        uint32 // of the last snapshot that has seen this record change
 	stopping   uint16 // attempts; see stoppingAttempt
-	awaitsTurn bool   // Running, behind another task of its batch
+	awaitsTurn bool   // Running, but early or behind another task of its batch
 }
 
 // taskList is an intrusive list: a task is in at most one.
@@ -206,6 +207,14 @@ func (tt *taskTable) descend(from TaskID, limit int, f func(*task) bool) TaskID 
 		}
 	}
 	return 0
+}
+
+// shownState is the state that readers see.
+func (t *task) shownState() TaskState {
+	if t.early {
+		return Queued
+	}
+	return t.state
 }
 
 func (m *machine) stopping(t *task) bool {

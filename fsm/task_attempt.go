@@ -69,6 +69,11 @@ func (m *machine) beginAttempt(t *task, n *node) {
 
 // occupy counts a running task against its node and its namespace.
 func (m *machine) occupy(t *task) {
+	if t.early {
+		m.count(t, 1, 0)
+		t.node.early.push(t)
+		return
+	}
 	m.count(t, 0, 1)
 	if t.awaitsTurn {
 		t.node.awaiting++
@@ -80,6 +85,11 @@ func (m *machine) occupy(t *task) {
 
 // vacate undoes occupy.
 func (m *machine) vacate(t *task) {
+	if t.early {
+		m.count(t, -1, 0)
+		t.node.early.remove(t)
+		return
+	}
 	m.count(t, 0, -1)
 	if t.awaitsTurn {
 		t.node.awaiting--
@@ -128,54 +138,78 @@ func (m *machine) applyReport(e *envelope) (Result, error) {
 
 // endReported ends a node's current and stopping attempts, and returns how many were current.
 func (m *machine) endReported(n *node, reports []AttemptReport) (count uint32) {
-	var held []StepRef
+	var steps []StepRef
 	for i := range reports {
 		r := &reports[i]
-		m.endLingering(Assignment{Task: r.Task, Attempt: r.Attempt, Node: n.id})
-		if m.endStopping(n, r.Task, r.Attempt) {
-			m.chargeLateReport(r.Task, &r.Result)
-			m.keepCancelledUsage(r)
-			continue
+		used := n.used
+		current, returned := m.endAttemptOf(n, r)
+		if r.Next != 0 {
+			m.startEarly(n, r.Next, used.Plus(n.used, -1))
 		}
-		t := m.tasks.get(r.Task)
-		if t == nil || t.state != Running || t.node != n || t.attempt != r.Attempt {
-			continue // superseded
+		if current {
+			count++
 		}
-		count++
-		if t.shape.Gang.Leads() {
-			r = m.gangReport(t, *r)
+		mayBeUnwanted := returned != nil && (returned.shape.Held || r.Ticket != 0)
+		if mayBeUnwanted && !slices.Contains(steps, returned.shape.Step) {
+			steps = append(steps, returned.shape.Step)
 		}
-		failedLaunch := m.isFailedLaunch(r)
-		if r.Unstarted && !failedLaunch && m.cluster.Level >= RecallLevel {
-			m.takeBack(t, r.Result.Message)
-			if t.shape.Held && !slices.Contains(held, t.shape.Step) {
-				held = append(held, t.shape.Step)
-			}
-			continue
-		}
-		result := r.Result
-		if result.Reason == EndPreempted && !t.shape.Preemptible {
-			result.Reason = EndShutdown
-		}
-		m.honourRequeue(t, &result)
-		m.touch(t)
-		m.onReport(t, &result)
-		if t.shape.Gang.Leads() {
-			m.addFollowers(t, &result)
-		}
-		m.endAttempt(t)
-		if failedLaunch && result.Reason == EndLost {
-			t.result = &result
-			m.settleLoss(t, m.now, !t.shape.IsSlurm()) // Slurm counts a failed launch as a requeue
-		} else {
-			m.settle(t, &result, m.now)
-		}
-		m.afterReport(t)
 	}
-	for _, step := range held {
-		m.onHeldReturned(step)
+	for _, step := range steps {
+		m.onReturned(step)
 	}
 	return count
+}
+
+// endAttemptOf applies one report. It also returns the task if that has come back unstarted.
+func (m *machine) endAttemptOf(n *node, r *AttemptReport) (current bool, returned *task) {
+	m.endLingering(Assignment{Task: r.Task, Attempt: r.Attempt, Node: n.id})
+	if m.endStopping(n, r.Task, r.Attempt) {
+		if r.Ticket == 0 {
+			m.chargeLateReport(r.Task, &r.Result)
+			m.keepCancelledUsage(r)
+		}
+		return false, nil
+	}
+	t := m.tasks.get(r.Task)
+	if t == nil || t.state != Running || t.node != n || t.attempt != r.Attempt {
+		return false, nil // superseded
+	}
+	if r.Ticket != 0 {
+		if taken := m.takeBackEarly(t, r.Ticket); !taken {
+			return false, nil
+		}
+		return true, t
+	}
+	if t.shape.Gang.Leads() {
+		r = m.gangReport(t, *r)
+	}
+	failedLaunch := m.isFailedLaunch(r)
+	if r.Unstarted && !failedLaunch && m.cluster.Level >= RecallLevel {
+		m.takeBack(t, r.Result.Message)
+		return true, t
+	}
+	result := r.Result
+	if result.Reason == EndPreempted && !t.shape.Preemptible {
+		result.Reason = EndShutdown
+	}
+	m.honourRequeue(t, &result)
+	m.touch(t)
+	m.onReport(t, &result)
+	if t.early || r.Next != 0 { // its report has waited for others
+		m.moveStart(t, m.now-int64(max(result.WallTime, 0)))
+	}
+	if t.shape.Gang.Leads() {
+		m.addFollowers(t, &result)
+	}
+	m.endAttempt(t)
+	if failedLaunch && result.Reason == EndLost {
+		t.result = &result
+		m.settleLoss(t, m.now, !t.shape.IsSlurm()) // Slurm counts a failed launch as a requeue
+	} else {
+		m.settle(t, &result, m.now)
+	}
+	m.afterReport(t)
+	return true, nil
 }
 
 // endAttempt takes a running task from its worker. The caller decides what
@@ -183,6 +217,7 @@ func (m *machine) endReported(n *node, reports []AttemptReport) (count uint32) {
 func (m *machine) endAttempt(t *task) {
 	m.vacate(t)
 	m.leaveBatch(t)
+	t.early, t.awaitsTurn = false, false
 	t.node, t.last = nil, t.node.id
 	if t.shape.Gang.Leads() {
 		m.supersedeFollowers(t)
@@ -196,7 +231,10 @@ func (m *machine) endAttempt(t *task) {
 func (m *machine) supersede(t *task, revoke bool) {
 	n := t.node
 	m.chargeAttempt(t, nil)
-	a := m.stoppingOf(t, !t.sharesBatch()) // the rest of a batch keeps its reservation
+	a := m.stoppingOf(t, !t.early && !t.sharesBatch()) // the rest of a batch keeps its reservation
+	if t.early {
+		a.Charge.Step, a.Charge.Killed = StepRef{}, true // without a grace period it needs no reservation passed on
+	}
 	m.endAttempt(t)
 	m.addStopping(n, a)
 	for _, delayed := range m.delayedBy(a) {

@@ -15,7 +15,7 @@ func (n *node) use(reservation Resources, sign int64) {
 }
 
 // attempts counts all that the node's worker holds.
-func (n *node) attempts() int { return n.running.n + n.awaiting + len(n.stopping) }
+func (n *node) attempts() int { return n.running.n + n.early.n + n.awaiting + len(n.stopping) }
 
 func (m *machine) addStopping(n *node, a stoppingAttempt) {
 	// Appending never changes what a snapshot sees of the array; removing
@@ -84,6 +84,10 @@ func (m *machine) loseAttempts(n *node, notBefore int64, message string, keep ..
 		}
 		m.touch(t)
 		m.change(ChangeRevoked, t, n.id)
+		if t.early {
+			m.loseEarly(t, notBefore)
+			continue
+		}
 		m.chargeAttempt(t, nil)
 		m.endAttempt(t)
 		m.settle(t, &AttemptResult{Reason: EndLost, Message: message, WallTime: durationBetween(t.startedAt, m.now)}, notBefore)
@@ -94,6 +98,9 @@ func (m *machine) loseAttempts(n *node, notBefore int64, message string, keep ..
 func (m *machine) runningByID(n *node) []*task {
 	tasks := make([]*task, 0, n.running.n)
 	for t := n.running.head; t != nil; t = t.next {
+		tasks = append(tasks, t)
+	}
+	for t := n.early.head; t != nil; t = t.next {
 		tasks = append(tasks, t)
 	}
 	for _, b := range n.batches {

@@ -95,7 +95,10 @@ func (m *machine) applyCancel(c *Cancel) Result {
 // cancelTask ends a task that is not terminal.
 func (m *machine) cancelTask(t *task) {
 	m.touch(t)
-	if t.state == Running {
+	switch {
+	case t.early:
+		m.cancelEarly(t)
+	case t.state == Running:
 		if a, lingers := m.lingeringOf(t); lingers {
 			LingeringAttempts.Put(m, a)
 		}

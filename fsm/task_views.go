@@ -21,6 +21,7 @@ type TaskView struct {
 	Index       uint64         // of the raft entry that last changed the task
 
 	Follows TaskID // Running: the task of its batch whose end it awaits, or 0
+	EarlyOn NodeID // Queued: the worker that has it already; see Assigned
 	Claimed NodeID // Queued: where it starts once the attempts that it has preempted are gone
 
 	Preemptions Preemptions
@@ -40,6 +41,9 @@ func (t *task) view() *TaskView {
 	if t.node != nil {
 		v.Node = t.node.id
 		v.Follows = t.follows()
+	}
+	if t.early {
+		v.showAsQueued(t.last)
 	}
 	if t.state == Queued && !t.ready {
 		v.RetryAt = t.dueAt

@@ -66,6 +66,7 @@ const (
 
 func runningOn(state *fsm.State, node string, ref Ref, until lifetime) *fsm.TaskView {
 	v, ok := state.Task(ref.Task)
+	v = v.Assigned()
 	if !ok || v.Attempt != ref.Attempt || string(v.Node) != node {
 		return nil
 	}

@@ -24,6 +24,8 @@
 // tasks beyond their quota go last (borrowers.go). One that cannot start lets its user's
 // ordinary tasks pass (passing.go).
 //
+// The next tasks of an array go to its workers early, once its tasks have proved short (early.go).
+//
 // A gang is placed and reserves as a whole (gang.go).
 //
 // Durable workspaces reserve next to nothing. They are placed by what nodes really use

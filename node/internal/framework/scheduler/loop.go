@@ -145,6 +145,7 @@ func (l *Loop) Run(ctx context.Context) {
 	defer l.reservations.Store([]Reservation(nil))
 	defer l.displaced.Store([]fsm.TaskID(nil))
 	var last time.Time // when the last round began
+	early := newEarlyPlanner(l.cfg.State)
 	past := newHistory(l.cfg.State, &l.Usage)
 	past.images = l.Images
 	past.barred = l.Barred
@@ -190,9 +191,10 @@ func (l *Loop) Run(ctx context.Context) {
 		bounds.Tasks = min(max(2*len(plan), smallRound), largeRound)
 
 		tick, wait := l.nextTick()
-		if len(plan) > 0 || tick || len(reports) > 0 {
+		early.look(view, plan)
+		if len(plan) > 0 || tick || len(reports) > 0 || early.recall {
 			last = begin
-			err := l.propose(ctx, round, tick)
+			err := l.propose(ctx, round, tick, early)
 			if err == nil {
 				past.record(round)
 				pauses.Reset()
@@ -271,8 +273,8 @@ func (l *Loop) nextTick() (due bool, wait time.Duration) {
 // errNoEffect means that a round was committed and changed nothing.
 var errNoEffect = errors.New("the round had no effect on the state")
 
-// propose commits the reports that wait, then a tick if one is due, then a plan.
-func (l *Loop) propose(ctx context.Context, round *planner, tick bool) error {
+// propose commits the reports that wait, then a tick if one is due, then a plan, then early tasks.
+func (l *Loop) propose(ctx context.Context, round *planner, tick bool, early *earlyPlanner) error {
 	plan := round.plan
 	var commands [][]byte
 	if tick {
@@ -305,7 +307,17 @@ func (l *Loop) propose(ctx context.Context, round *planner, tick bool) error {
 		return fmt.Errorf("encode %d assignments: %w", len(plan), err)
 	}
 	commands = append(commands, starts...)
+	planned := len(commands)
 	reports := l.joining.take()
+	recalls := early.recall
+	if ahead, some := early.plan(reports, round); some {
+		command, err := fsm.NewCommand(fsm.CmdAssignEarly, fsm.RequestID{}, "", ahead)
+		if err != nil {
+			settled(reports, nil, errAlone)
+			return fmt.Errorf("encode early tasks: %w", err)
+		}
+		commands = append(commands, command)
+	}
 	if len(reports)+len(commands) == 0 {
 		return nil // they went alone
 	}
@@ -315,7 +327,7 @@ func (l *Loop) propose(ctx context.Context, round *planner, tick bool) error {
 		return fmt.Errorf("propose %d assignments: %w", len(plan), err)
 	}
 	var started uint32
-	for _, r := range results[len(results)-len(starts):] {
+	for _, r := range results[planned-len(starts) : planned] {
 		if r.Code != fsm.OK {
 			return fmt.Errorf("the state refused %d assignments (code %d): %s", len(plan), r.Code, r.Detail)
 		}
@@ -323,7 +335,7 @@ func (l *Loop) propose(ctx context.Context, round *planner, tick bool) error {
 	}
 	l.metrics.assigned.Add(float64(started))
 	l.metrics.passedOver.Add(float64(len(plan)) - float64(started))
-	if started > 0 || postponed {
+	if started > 0 || postponed || recalls {
 		return nil
 	}
 	// A round without any effect must not be repeated at once: the plan and the

@@ -178,7 +178,7 @@ func (l *Loop) foresee(reports []*ends) (ending []*fsm.TaskView) {
 	for _, e := range reports {
 		for i := range e.report.Reports {
 			r := &e.report.Reports[i]
-			if r.Result.Reason != fsm.EndExit || r.Result.ExitCode != 0 {
+			if r.Result.Reason != fsm.EndExit || r.Result.ExitCode != 0 || r.Next != 0 {
 				continue
 			}
 			t := l.running(e.report.Node, r)

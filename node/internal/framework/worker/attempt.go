@@ -41,6 +41,7 @@ type attempt struct {
 	leases    uint64 // see hadOutage
 	suspension
 	storing
+	earliness
 
 	beganAt, exitedAt time.Time // of the sandbox and its command, by clockOf
 	handedOverAt      time.Time // when it gave up its turn in its batch early, or zero
@@ -146,6 +147,9 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 		s.close()
 		return
 	}
+	if returned := w.returned[item.Key]; returned != nil && returned.ticket == item.Ticket {
+		return // a repeat that has crossed its return
+	}
 	last := w.started.last(item.Key.Task)
 	if last >= item.Key.Attempt {
 		// The number is used up here. Either this is a repeat, and a report changes
@@ -153,6 +157,7 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 		if a := w.attempts[item.Key]; a != nil {
 			w.adoptUpdate(a, item.Spec)
 			a.lengthenTolerance(item.Tolerance)
+			w.adoptTicket(a, item)
 		} else {
 			w.endUnstarted(item.Key, fsm.EndLost, "this worker had an attempt of that number before")
 		}
@@ -163,6 +168,7 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 		w.supersede(old, false) // earlier ones were superseded by that one
 	}
 	a := &attempt{key: item.Key, owner: item.Owner, spec: &fsm.Spec{}, startedAt: item.StartedAt}
+	a.ticket, a.arrivedAt = item.Ticket, w.cfg.Now()
 	w.attempts[a.key] = a
 	spec := new(fsm.Spec)
 	err := fsm.Unmarshal(item.Spec, spec)
@@ -200,6 +206,12 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 		poke(w.watchFence)
 	}
 	w.queue = append(w.queue, a)
+	if a.ticket != 0 {
+		w.watchEarly()
+		if len(w.idleSlots) == 0 {
+			return
+		}
+	}
 	w.startWaiting()
 }
 
@@ -265,7 +277,7 @@ func (w *Worker) startWaiting() {
 	}
 	left := w.queue[:0]
 	for _, a := range w.queue {
-		if a.batch.busy() {
+		if a.batch.busy() || a.ticket != 0 && w.idleSlotFor(a) < 0 {
 			left = append(left, a)
 			continue
 		}
@@ -276,7 +288,10 @@ func (w *Worker) startWaiting() {
 		}
 		w.free.CPUMillis -= need.CPUMillis
 		w.free.MemoryBytes -= need.MemoryBytes
-		a.phase = running
+		a.phase, a.launchedAt = running, w.cfg.Now()
+		if a.ticket != 0 {
+			w.takeSlot(a)
+		}
 		if a.batch != nil {
 			a.batch.current = a
 		}
@@ -336,8 +351,8 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	}
 	exit = w.blameNode(ctx, a, Ending{Spec: a.spec, Exit: exit, Started: err == nil, OutputDropped: kept.Problem != ""})
 	failed := exit.Reason != fsm.EndExit || exit.Code != 0
-	if failed && a.batch != nil && exit.Deliver == nil {
-		w.awaitDeliveries(ctx, a.batch)
+	if failed && (a.batch != nil || a.hasStep()) && exit.Deliver == nil {
+		w.awaitDeliveries(ctx, a)
 	}
 
 	w.mu.Lock()
@@ -352,10 +367,21 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	if neverRan {
 		a.noteNeverRan(result.Reason)
 	}
+	if !result.Success() {
+		w.returnSiblings(a)
+	}
+	keptTurn := a.handedOverAt.IsZero()
+	if keptTurn {
+		w.leaveSlot(a, result.Success())
+	}
 	w.finish(a, result)
 	w.startWaiting()
-	if a.batch.busy() && result.Success() && a.handedOverAt.IsZero() { // a delivery has waited for others already
+	switch {
+	case !result.Success() || !keptTurn: // a delivery has waited for others already
+	case a.batch.busy():
 		w.deferReport(a)
+	case w.earlyTasksGoOn(a):
+		a.deferred = true // until the next tick of watchEarly
 	}
 }
 

@@ -41,7 +41,8 @@
 // only its result left to store hands its capacity to the next: see Delivery.
 //
 // Short attempts of one step wait a few milliseconds for each other, to share a stored file and
-// a commit: see siblings.go.
+// a commit: see siblings.go. An early attempt has no reservation, and starts in that of a sibling
+// which has succeeded: see early.go.
 //
 // # Recalls
 //

@@ -39,7 +39,7 @@ func (w *Worker) DrainExcept(ctx context.Context, grace time.Duration, spare fun
 		}
 		w.mu.Unlock()
 	}
-	return w.await(ctx, func() bool { return len(w.attempts) == 0 })
+	return w.await(ctx, func() bool { return len(w.attempts)+len(w.returned) == 0 })
 }
 
 // GiveUpResults ends the attempts that keep a result which they cannot store, so that their

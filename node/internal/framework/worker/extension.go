@@ -9,6 +9,9 @@ import (
 // deadline is when an attempt must stop unless the lease is renewed. All
 // functions in this file but loseLease require mu.
 func (w *Worker) deadline(a *attempt) time.Time {
+	if a.ticket != 0 { // the leader grants an early task no extension
+		return w.granted
+	}
 	return w.granted.Add(a.tolerance.Extension(w.lease, a.startedAt, w.leaseTime))
 }
 

@@ -9,8 +9,11 @@ import (
 )
 
 // maxDeliveries is how many attempts of a batch may have given up their turn with a result
-// that is still in the node's memory.
-const maxDeliveries = 32
+// that is still in the node's memory. maxEarlyDeliveries is the same for a step outside batches.
+const (
+	maxDeliveries      = 32
+	maxEarlyDeliveries = 128
+)
 
 // deliveryWait is how long a failure waits for them.
 const deliveryWait = 2 * time.Second
@@ -20,7 +23,7 @@ const deliveryWait = 2 * time.Second
 // It may wait a moment to share its work with others, until awaited is closed.
 type Delivery func(ctx context.Context, exit *Exit, awaited <-chan struct{})
 
-// deliver runs an exit's Delivery, beside the batch's next attempt if it can.
+// deliver runs an exit's Delivery, beside the next attempt in its reservation if it can.
 func (w *Worker) deliver(ctx context.Context, a *attempt, exit *Exit) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -48,12 +51,13 @@ func (w *Worker) deliver(ctx context.Context, a *attempt, exit *Exit) {
 	}
 }
 
-// awaitDeliveries lets the earlier results of a batch be reported before a failure, which may cancel their job.
-func (w *Worker) awaitDeliveries(ctx context.Context, b *Batch) {
+// awaitDeliveries lets the earlier results of a batch or step be reported before a failure, which may cancel their job.
+func (w *Worker) awaitDeliveries(ctx context.Context, failed *attempt) {
 	ctx, cancel := context.WithTimeout(ctx, deliveryWait)
 	defer cancel()
 	_ = w.await(ctx, func() bool {
-		pending := w.handedOver(b)
+		w.returnSiblings(failed)
+		pending := w.handedOver(failed)
 		for _, a := range pending {
 			a.hurry()
 		}
@@ -61,10 +65,15 @@ func (w *Worker) awaitDeliveries(ctx context.Context, b *Batch) {
 	})
 }
 
-// handedOver returns the earlier attempts of a batch that have yet to store their results. The caller holds mu.
-func (w *Worker) handedOver(b *Batch) (pending []*attempt) {
+// takesTurnsWith reports whether two attempts are in one batch, or are siblings.
+func (a *attempt) takesTurnsWith(other *attempt) bool {
+	return a.batch != nil && a.batch == other.batch || a.isSiblingOf(other)
+}
+
+// handedOver returns the attempts that came before one, and have yet to store their results. The caller holds mu.
+func (w *Worker) handedOver(later *attempt) (pending []*attempt) {
 	for _, a := range w.live {
-		if a.batch == b && !a.handedOverAt.IsZero() {
+		if a.takesTurnsWith(later) && !a.handedOverAt.IsZero() {
 			pending = append(pending, a)
 		}
 	}
@@ -73,19 +82,42 @@ func (w *Worker) handedOver(b *Batch) (pending []*attempt) {
 
 // mayHandOver is false while results pile up, which stops the batch. The caller holds mu, as for handOver.
 func (w *Worker) mayHandOver(a *attempt) bool {
-	if a.batch == nil || a.forced != fsm.EndNone {
+	if a.forced != fsm.EndNone {
 		return false
 	}
-	pending := w.handedOver(a.batch)
+	pending := w.handedOver(a)
 	failing := slices.ContainsFunc(pending, func(earlier *attempt) bool { return earlier.keeping })
-	hasNext := slices.ContainsFunc(w.queue, func(next *attempt) bool { return next.batch == a.batch })
-	return hasNext && !failing && len(pending) < maxDeliveries
+	limit := maxDeliveries
+	if a.batch == nil {
+		limit = maxEarlyDeliveries
+	}
+	return w.hasNext(a) && !failing && len(pending) < limit
 }
 
-// handOver gives an attempt's turn and capacity to the next of its batch.
+// hasNext reports whether an attempt waits that could have this one's reservation. The caller holds mu.
+func (w *Worker) hasNext(a *attempt) bool {
+	return slices.ContainsFunc(w.queue, func(next *attempt) bool {
+		return next.takesTurnsWith(a) && (next.batch != nil || next.ticket != 0)
+	})
+}
+
+// MayHandOver reports whether a Delivery could run beside the next attempt in the same reservation.
+func (r Run) MayHandOver() bool {
+	if r.Batch != nil || r.worker == nil {
+		return r.Batch != nil
+	}
+	r.worker.mu.Lock()
+	defer r.worker.mu.Unlock()
+	return r.worker.hasNext(r.attempt)
+}
+
+// handOver gives an attempt's turn and capacity to the next of its batch, or to an early one.
 func (w *Worker) handOver(a *attempt) {
 	a.handedOverAt = w.cfg.Now()
-	a.batch.current = nil
+	if a.batch != nil {
+		a.batch.current = nil
+	}
+	w.leaveSlot(a, true)
 	// The sandbox is the next attempt's now. If that is replaced, this one must not thaw it (P3).
 	a.deadline = delivering{}
 	w.freeCapacity(a)

@@ -179,6 +179,9 @@ func playSeed(t *testing.T, level uint32, seed uint64) map[violation]string {
 		if level >= fsm.GangLevel {
 			events = append(events, p.addGang)
 		}
+		if level >= fsm.EarlyLevel {
+			events = append(events, p.addShortArray)
+		}
 		if seed%2 == 1 {
 			w.locked(func() { w.interrupted = true })
 			events = append(events, p.breakNode, p.breakNode)
@@ -209,6 +212,11 @@ func (p *player) program(needs ...string) program {
 
 func (p *player) addArray() {
 	p.submitArray(p.program("", "", "registry", "disk"), 10+p.random.IntN(70), oneOf[uint32](p.random, 0, 5, 50, 50))
+}
+
+func (p *player) addShortArray() {
+	short := program{cpuMillis: 1000, runs: 10 * time.Millisecond, slowEvery: oneOf(p.random, 0, 90), failsOnce: p.random.IntN(6) == 0}
+	p.submitArray(short, 400, 0)
 }
 
 // addSweep fills the nodes for long enough that other work has to preempt it.

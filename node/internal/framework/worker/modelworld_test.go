@@ -37,6 +37,9 @@ const (
 // starts commands until its lease ends.
 const orderDelay = simLease
 
+// slowRun is how long the slow elements of a short array take.
+const slowRun = 3 * time.Second
+
 // machine is a node. The scheduler sees its CPUs, but not what it lacks.
 type machine struct {
 	cpus  uint32
@@ -52,6 +55,7 @@ type program struct {
 	resumes     bool
 	preemptible bool
 	gang        uint8 // its members, if it is a gang
+	slowEvery   int   // every so many elements run for slowRun
 }
 
 // command identifies what must run once. An array's element may get several tasks.
@@ -83,6 +87,8 @@ type world struct {
 	scripts     map[protocol.Key]workertest.Script
 	starts      map[command][]protocol.Key
 	members     map[fsm.AttemptRef][]protocol.Key // that are ready to start
+	order       []protocol.Key                    // of the starts
+	wasEarly    map[protocol.Key]bool             // when its command started
 	orders      map[fsm.JobID]orders
 	outage      string // every node lacks it for now
 	interrupted bool   // a node has been cut off or has crashed, or a drain has stopped commands
@@ -94,6 +100,7 @@ func runWorld(t *testing.T, level uint32, machines []machine, scenario func(*wor
 	w := &world{
 		level: level, machines: machines, programs: map[string]program{}, runs: map[protocol.Key]worker.Run{}, scripts: map[protocol.Key]workertest.Script{},
 		starts: map[command][]protocol.Key{}, members: map[fsm.AttemptRef][]protocol.Key{}, orders: map[fsm.JobID]orders{}, found: map[violation]string{},
+		wasEarly: map[protocol.Key]bool{},
 	}
 	cfg := workertest.Config{
 		Nodes: len(machines), Script: w.script,
@@ -218,6 +225,9 @@ func (e modelExecutor) Start(ctx context.Context, run worker.Run, stdout, stderr
 		return e.startMember(ctx, run, stdout, stderr)
 	}
 	if lacked == "" {
+		if v, found := e.node.State.Task(run.Key.Task); found && v.EarlyOn != "" {
+			e.world.locked(func() { e.world.wasEarly[run.Key] = true })
+		}
 		e.world.begin(run)
 		return e.Executor.Start(ctx, run, stdout, stderr)
 	}
@@ -253,11 +263,15 @@ func (w *world) begin(run worker.Run) {
 		c.position = run.Spec.Element.Position
 	}
 	script := workertest.Script{Runs: p.runs, Exit: worker.Exit{Reason: fsm.EndExit}}
+	if p.slowEvery > 0 && (c.position+1)%p.slowEvery == 0 {
+		script.Runs = slowRun
+	}
 	if p.failsOnce && c.position%7 == 0 && c.rank == max(p.gang, 1)-1 && len(w.starts[c]) == 0 {
 		script.Exit.Code = 1
 	}
 	w.scripts[run.Key] = script
 	w.runs[run.Key] = run
+	w.order = append(w.order, run.Key)
 	w.starts[c] = append(w.starts[c], run.Key)
 
 	o := w.orders[run.Spec.Shape.Step.Job]
@@ -320,7 +334,13 @@ func (w *world) checkStarts() {
 	for c, starts := range w.starts {
 		v, _ := state.Task(w.firstTask(starts[len(starts)-1]))
 		replaced := w.firstTask(starts[0]) != v.ID
-		if replaced || len(starts) > int(1+v.Lost+v.Failures)+int(v.Preemptions.Count) {
+		unseen := 0 // an early task may have begun on a node that was lost
+		for _, key := range starts[:len(starts)-1] {
+			if w.interrupted && w.wasEarly[key] {
+				unseen++
+			}
+		}
+		if replaced || len(starts) > int(1+v.Lost+v.Failures)+int(v.Preemptions.Count)+unseen {
 			w.found[startedTwice] = fmt.Sprintf("%v started %d times, first as %v; %s has %d losses and %d failures", c, len(starts), starts[0], v.ID, v.Lost, v.Failures)
 		}
 		p := w.programs[c.name]

@@ -43,7 +43,7 @@ func (w *Worker) dropEnded() {
 // recallOne leaves an attempt that it ends in the queue. It and the following unexported methods require mu.
 func (w *Worker) recallOne(r protocol.Recall) {
 	a := w.attempts[r.Key]
-	if a == nil && w.started.last(r.Key.Task) < r.Key.Attempt { // its assignment is still to come
+	if a == nil && w.returned[r.Key] == nil && w.started.last(r.Key.Task) < r.Key.Attempt { // its assignment is still to come
 		w.started.add(r.Key)
 		a = &attempt{key: r.Key, spec: &fsm.Spec{}}
 		w.attempts[r.Key] = a
@@ -66,11 +66,18 @@ func (w *Worker) recallOne(r protocol.Recall) {
 // giveBack ends an attempt that has not begun.
 func (w *Worker) giveBack(a *attempt, why string) {
 	a.unstarted = true
+	if a.ticket != 0 {
+		w.noteReturn(a)
+	}
 	w.finish(a, fsm.AttemptResult{Reason: fsm.EndShutdown, Message: why})
 }
 
 // loseUnstarted is giveBack for a fault of this node.
 func (w *Worker) loseUnstarted(a *attempt, why string) {
+	if a.ticket != 0 {
+		w.giveBack(a, why)
+		return
+	}
 	a.noteNeverRan(fsm.EndLost)
 	w.finish(a, fsm.AttemptResult{Reason: fsm.EndLost, Message: why})
 }

@@ -122,6 +122,9 @@ func (w *Worker) open(s *session) (*protocol.Reader, time.Duration, error) {
 		if a.phase == ended {
 			hello.Ended = append(hello.Ended, key)
 		}
+		if a.phase == running && a.ticket != 0 {
+			hello.Early = append(hello.Early, key)
+		}
 		hello.Attempts = append(hello.Attempts, key)
 	}
 	w.mu.Unlock()
@@ -279,6 +282,9 @@ func (w *Worker) nextReport(s *session) *protocol.Report {
 	}
 	n = protocol.FirstPart(reports, protocol.ReportBytes)
 	s.report = append([]*attempt(nil), w.unreported[:n]...)
+	for i, a := range s.report {
+		reports[i].Next = w.passSlotOn(a)
+	}
 	return &protocol.Report{Seq: s.seq, Reports: reports[:n]}
 }
 
@@ -305,7 +311,12 @@ func (w *Worker) reported(s *session, answer *protocol.Reported) {
 
 // forget drops an ended attempt. The caller holds mu.
 func (w *Worker) forget(a *attempt) {
-	delete(w.attempts, a.key)
+	switch {
+	case !a.returned:
+		delete(w.attempts, a.key)
+	case w.returned[a.key] == a:
+		delete(w.returned, a.key)
+	}
 	if a.stored != nil {
 		poke(w.storeReady)
 	}

@@ -175,7 +175,11 @@ func (a *attempt) unsentSteps() *fsm.RecordSrunSteps {
 }
 
 func (a *attempt) report() fsm.AttemptReport {
-	return fsm.AttemptReport{Task: a.key.Task, Attempt: a.key.Attempt, Result: a.result, Unstarted: a.unstarted}
+	r := fsm.AttemptReport{Task: a.key.Task, Attempt: a.key.Attempt, Result: a.result, Unstarted: a.unstarted}
+	if a.returned {
+		r.Ticket = a.ticket
+	}
+	return r
 }
 
 // startSpool writes an upload's parts to the disk. The caller holds mu.

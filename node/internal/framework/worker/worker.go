@@ -49,6 +49,10 @@ type Worker struct {
 	started     history
 	idle        chan struct{} // closed and replaced whenever an attempt ends or is forgotten, or a lease begins
 
+	idleSlots  []*slot
+	returned   map[protocol.Key]*attempt // early ones, until that is committed; they are not in attempts
+	earlyTimer *time.Timer               // see watchEarly
+
 	adopted   []*attempt     // until the first Welcome
 	onDisk    []*attempt     // what Config.Results is to have
 	diskStale bool           // it has something else
@@ -66,7 +70,7 @@ func New(cfg Config) *Worker {
 		giveUp:     func() {},
 		capacity:   cfg.Capacity, largest: cfg.Capacity,
 		free: cfg.Capacity, attempts: map[protocol.Key]*attempt{}, live: map[fsm.TaskID]*attempt{},
-		started: newHistory(remembered), idle: make(chan struct{}),
+		started: newHistory(remembered), idle: make(chan struct{}), returned: map[protocol.Key]*attempt{},
 	}
 }
 
@@ -220,6 +224,13 @@ func (h *history) add(key protocol.Key) {
 		h.next = (h.next + 1) % len(h.order)
 	}
 	h.attempts[key.Task] = key.Attempt
+}
+
+// undo frees the number of the last attempt that was added for a task.
+func (h *history) undo(key protocol.Key) {
+	if h.attempts[key.Task] == key.Attempt {
+		h.attempts[key.Task]--
+	}
 }
 
 func sleep(ctx context.Context, d time.Duration) {

@@ -29,7 +29,9 @@ func (w KillWatcher) Settle(ctx context.Context, report fsm.Report) (fsm.Result,
 			continue
 		}
 		// A report may be repeated, or name an attempt that its sender does not run.
-		if t, ok := w.Host().State.Task(r.Task); ok && t.State == fsm.Running && t.Attempt == r.Attempt && t.Node == report.Node {
+		t, ok := w.Host().State.Task(r.Task)
+		t = t.Assigned()
+		if ok && t.State == fsm.Running && t.Attempt == r.Attempt && t.Node == report.Node {
 			kills = append(kills, client.Event{
 				Type: "sandbox.killed", Severity: client.SeverityWarning, Principal: t.Owner, Namespace: fsm.NamespaceName(t.Shape.Namespace),
 				Target: t.ID.String(), Outcome: limit, Detail: fmt.Sprintf("attempt %d on node %s", t.Attempt, t.Node),

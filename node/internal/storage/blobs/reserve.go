@@ -88,6 +88,7 @@ func (s *Store) reserveMissing(ctx context.Context, task *attempt.Task, chunks [
 // isSending reports whether a reservation's attempt still runs, and has not stored its whole blob.
 func (s *Store) isSending(view fsm.View, namespace string, r *reservation) bool {
 	task, kept := s.host.State.Task(r.Task)
+	task = task.Assigned()
 	digest, _ := blob.Sum(r.chunks)
 	_, stored := fsm.Blobs.Get(view, namespace+"/"+digest)
 	return kept && task.State == fsm.Running && task.Attempt == r.Attempt && !stored

@@ -183,6 +183,8 @@ func (o *outputFiles) store(ctx context.Context, a *attempt.Attempt, exit *worke
 	var packed bool
 	if final {
 		small = copyIfSmall(a, archive)
+	}
+	if final && small == nil {
 		packed = saveWithSiblings(ctx, a, archive)
 	}
 	var err error

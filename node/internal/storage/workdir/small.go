@@ -28,12 +28,12 @@ func (s *smallArchive) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// copyIfSmall takes the outputs of a task in a batch out of its working directory, so that the
-// next task can begin before they are stored. It returns nil if they must be stored first.
+// copyIfSmall takes the outputs of a task out of its working directory, so that the next task in its
+// reservation can begin before they are stored. It returns nil if they must be stored first.
 func copyIfSmall(a *attempt.Attempt, archive blob.Source) []byte {
 	// A volume is published next, and that depends on whether the outputs were stored.
 	writesVolume := slices.ContainsFunc(a.Sandbox.Attachments, sandbox.Attachment.Writable)
-	if a.Batch == nil || writesVolume {
+	if writesVolume || !a.MayHandOver() {
 		return nil
 	}
 	return readIfSmall(archive)

@@ -228,6 +228,9 @@ func (s *session) welcome(hello *protocol.Hello, term uint64, leaseTime int64) e
 	for _, key := range hello.Attempts {
 		has[key] = true
 	}
+	for _, key := range hello.Early {
+		delete(has, key)
+	}
 	for _, a := range s.hub.cfg.State.Superseded(s.peer) {
 		changes = append(changes, fsm.Change{Kind: fsm.ChangeRevoked, Task: a.Task, Attempt: a.Attempt, Node: a.Node})
 	}

@@ -85,11 +85,8 @@ func (s *session) sendChanges(changes []fsm.Change) *protocol.Refuse {
 	assign, size := &protocol.Assign{}, 0
 	for i, c := range changes {
 		if c.Kind == fsm.ChangeAssigned {
-			if view, ok := s.hub.cfg.State.Task(c.Task); ok && s.current(view, c) {
-				assign.Items = append(assign.Items, protocol.Assignment{
-					Key: protocol.Key{Task: c.Task, Attempt: c.Attempt}, Spec: view.SpecBytes, Owner: view.Owner, StartedAt: view.StartedAt,
-					Follows: view.Follows, Tolerance: s.toleranceOf(view),
-				})
+			if view, ok := s.hub.cfg.State.Task(c.Task); ok && s.current(view.Assigned(), c) {
+				assign.Items = append(assign.Items, s.assignment(view.Assigned()))
 				size += len(view.SpecBytes) + len(view.Owner)
 			}
 		}
@@ -109,6 +106,18 @@ func (s *session) sendChanges(changes []fsm.Change) *protocol.Refuse {
 		return broken(err)
 	}
 	return nil
+}
+
+func (s *session) assignment(view *fsm.TaskView) protocol.Assignment {
+	a := protocol.Assignment{
+		Key: protocol.Key{Task: view.ID, Attempt: view.Attempt}, Spec: view.SpecBytes, Owner: view.Owner, StartedAt: view.StartedAt,
+		Follows: view.Follows, Tolerance: s.toleranceOf(view),
+	}
+	if view.EarlyOn != "" {
+		a.Ticket = view.Index
+		s.recalled = nil // the worker may have followed a recall with an older ticket, which did not count
+	}
+	return a
 }
 
 // current reports whether the state still holds the attempt of a change.

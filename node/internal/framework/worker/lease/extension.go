@@ -47,7 +47,7 @@ func (k *Keeper) extensionsOf(id fsm.NodeID, e *entry, completing map[fsm.TaskID
 	for _, a := range slices.Concat(state.Running(id), state.Superseded(id)) {
 		var left time.Duration
 		mayOverlap := state.MayRunAgain(a.Task) || completing[a.Task]
-		if t, ok := state.Task(a.Task); ok && mayOverlap && !e.ended[attempt{a.Task, a.Attempt}] {
+		if t, ok := state.Task(a.Task); ok && mayOverlap && t.EarlyOn == "" && !e.ended[attempt{a.Task, a.Attempt}] {
 			if d := state.ToleranceOf(t).Extension(k.cfg.Duration, t.StartedAt, e.leaseTime); d > 0 {
 				left = d + d/driftParts - overdue
 			}

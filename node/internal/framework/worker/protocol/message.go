@@ -36,8 +36,9 @@ type Hello struct {
 	Version     uint32     `cbor:"1,keyasint"`
 	Node        fsm.NodeID `cbor:"2,keyasint"`
 	Incarnation uint64     `cbor:"3,keyasint"`
-	Attempts    []Key      `cbor:"4,keyasint,omitempty"` // waiting, running, or ended and not yet reported
-	Ended       []Key      `cbor:"5,keyasint,omitempty"` // those of Attempts that have ended
+	Attempts    []Key      `cbor:"4,keyasint,omitempty"`   // waiting, running, or ended and not yet reported
+	Ended       []Key      `cbor:"5,keyasint,omitempty"`   // those of Attempts that have ended
+	Early       []Key      `cbor:"920,keyasint,omitempty"` // those of Attempts that run with a ticket; they are assigned again
 }
 
 // Welcome accepts a session. It acknowledges the Hello as a renewal, so it is
@@ -92,6 +93,9 @@ type Assignment struct {
 	Follows fsm.TaskID `cbor:"100,keyasint,omitempty"`
 	// Tolerance, unless it is zero, replaces that of the spec's shape.
 	Tolerance fsm.Tolerance `cbor:"115,keyasint,omitzero"`
+	// Ticket is not zero for an early task, which has no reservation and no StartedAt. A repeat without
+	// one says that it has both now.
+	Ticket uint64 `cbor:"920,keyasint,omitempty"`
 }
 
 // Assign tells the worker what to start. Repeats are harmless.

@@ -133,13 +133,19 @@ func (c *Cluster) Close() {
 // Do commits one command through a node and fails the test if it is refused.
 func (c *Cluster) Do(n *Node, kind fsm.CommandType, body any) fsm.Result {
 	c.t.Helper()
-	command, err := fsm.NewCommand(kind, fsm.RequestID{}, "test", body)
+	return c.DoAs("test", n, kind, body)
+}
+
+// DoAs is Do for another principal.
+func (c *Cluster) DoAs(principal string, n *Node, kind fsm.CommandType, body any) fsm.Result {
+	c.t.Helper()
+	command, err := fsm.NewCommand(kind, fsm.RequestID{}, principal, body)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	results, err := n.leader.Propose(c.ctx, [][]byte{command})
 	if err != nil || results[0].Code != fsm.OK {
-		c.t.Fatalf("command %v: %+v, %v", kind, results, err)
+		c.t.Fatalf("command %v of %s: %+v, %v", kind, principal, results, err)
 	}
 	return results[0]
 }

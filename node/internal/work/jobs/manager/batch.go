@@ -33,13 +33,17 @@ func checkVolumeWriters(step *client.StepSpec, plan *fsm.StepPlan, f *problem.Fa
 	}
 }
 
-// planBatch adds the size of a step's batches to its spec.
-func planBatch(size int, plan *fsm.StepPlan) *problem.Error {
-	if size <= 1 {
+// planBatch adds the size of a step's batches to its spec. A size of 1 asks for none, not even by default.
+func planBatch(size int, level uint32, plan *fsm.StepPlan) *problem.Error {
+	if size == 0 || size == 1 && level < fsm.EarlyLevel {
 		return nil
 	}
 	spec := plan.Template()
-	spec.Shape.BatchSize = uint32(size)
+	if size == 1 {
+		spec.Shape.Unbatched = true
+	} else {
+		spec.Shape.BatchSize = uint32(size)
+	}
 	sub, p := taskspec.Encode(spec)
 	plan.Spec = sub.Spec
 	return p

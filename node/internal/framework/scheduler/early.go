@@ -1,0 +1,164 @@
+package scheduler
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"holdfast/fsm"
+)
+
+// Early tasks keep their step's reservations on a worker without a plan deciding so. That is right while
+// nothing else waits, and then a worker gets more with each report. Otherwise it gets some only with a task
+// that a plan has given it, so they run out, and each reservation returns to the plans several times a second.
+// Work that is new and finds no room has them recalled.
+
+const (
+	// shortTask is the longest attempt that counts as short.
+	shortTask = 100 * time.Millisecond
+	// earlyWork is about how long a worker needs for the early tasks that it gets.
+	earlyWork = 250 * time.Millisecond
+	// A step needs leastStreak short successes in a row, and streakPerTask of them for each early task
+	// of a reservation. So one that keeps having its tasks returned gets few.
+	leastStreak   = 8
+	streakPerTask = 2
+	// paceLife is how long a step is remembered without a report.
+	paceLife = 10 * time.Second
+)
+
+// pace is what the leader has seen of a step's latest attempts, which were all short successes.
+type pace struct {
+	streak int
+	mean   time.Duration
+	seenAt int64
+}
+
+func (p pace) perSlot() uint32 {
+	if p.streak < leastStreak {
+		return 0
+	}
+	return uint32(min(p.streak/streakPerTask, int(earlyWork/max(p.mean, time.Microsecond)), fsm.MaxEarlyTasks))
+}
+
+// lineKey identifies a line for as long as it is not empty.
+type lineKey struct {
+	shape *fsm.Shape
+	owner string
+}
+
+// earlyPlanner belongs to one Loop.Run.
+type earlyPlanner struct {
+	state details
+	paces map[fsm.StepRef]pace
+
+	waiting   map[lineKey]bool // in the last view
+	enabled   bool
+	contested bool
+	recall    bool // until the next plan
+	prunedAt  int64
+}
+
+func newEarlyPlanner(state details) *earlyPlanner {
+	return &earlyPlanner{state: state, paces: map[fsm.StepRef]pace{}}
+}
+
+// look notes who waits in a round's view.
+func (e *earlyPlanner) look(view fsm.PlanView, plan []fsm.Assignment) {
+	e.enabled = view.Level >= fsm.EarlyLevel
+	e.contested = len(view.Classes)+len(view.OverQuota)+len(view.Claims) > 1
+	before := e.waiting
+	e.waiting = nil
+	if len(e.paces) == 0 && view.Early == 0 {
+		return
+	}
+	e.waiting = map[lineKey]bool{}
+	for _, class := range slices.Concat(view.Classes, view.OverQuota) {
+		key := lineKey{class.Shape, class.Owner}
+		e.waiting[key] = true
+		if view.Early > 0 && !before[key] && !e.recall {
+			e.recall = e.isKeptWaiting(class, plan)
+		}
+	}
+}
+
+// isKeptWaiting reports whether the first task of a new line gets no place, and is not itself of a short step.
+func (e *earlyPlanner) isKeptWaiting(class fsm.ClassView, plan []fsm.Assignment) bool {
+	if len(class.Tasks) == 0 || class.Shape.Held {
+		return false
+	}
+	first := class.Tasks[0].ID
+	if slices.ContainsFunc(plan, func(a fsm.Assignment) bool { return a.Task == first }) {
+		return false
+	}
+	t, found := e.state.Task(first)
+	return found && e.paces[t.Shape.Step].perSlot() == 0
+}
+
+// plan returns the command that follows some reports and a round's assignments, if there is one.
+func (e *earlyPlanner) plan(reports []*ends, round *planner) (c fsm.AssignEarly, some bool) {
+	if !e.enabled {
+		return c, false
+	}
+	var sites []fsm.EarlyShare
+	add := func(node fsm.NodeID, step fsm.StepRef) {
+		if site := (fsm.EarlyShare{Node: node, Step: step}); !slices.Contains(sites, site) {
+			sites = append(sites, site)
+		}
+	}
+	for _, ended := range reports {
+		for i := range ended.report.Reports {
+			r := &ended.report.Reports[i]
+			step := e.observe(r, round.now)
+			if r.Next != 0 && !e.contested {
+				add(ended.report.Node, step)
+			}
+		}
+	}
+	e.prune(round.now)
+	if e.recall {
+		e.recall = false
+		clear(e.paces)
+		return fsm.AssignEarly{Recall: true}, true
+	}
+	if len(e.paces) > 0 {
+		for _, a := range round.plan {
+			if t, found := e.state.Task(a.Task); found && e.paces[t.Shape.Step].perSlot() > 0 {
+				add(a.Node, t.Shape.Step)
+			}
+		}
+	}
+	for _, site := range sites {
+		site.PerSlot = e.paces[site.Step].perSlot()
+		if site.PerSlot > 0 {
+			c.Shares = append(c.Shares, site)
+		}
+	}
+	return c, len(c.Shares) > 0
+}
+
+// observe adds a report to the pace of its step, and returns that step.
+func (e *earlyPlanner) observe(r *fsm.AttemptReport, now int64) fsm.StepRef {
+	t, found := e.state.Task(r.Task)
+	if !found || t.Shape.Step.Job == 0 {
+		return fsm.StepRef{}
+	}
+	step, took := t.Shape.Step, r.Result.WallTime
+	if !r.Result.Success() || took > shortTask || t.Shape.BatchSize > 0 || t.Shape.Unbatched {
+		delete(e.paces, step)
+		return step
+	}
+	p := e.paces[step]
+	p.streak++
+	p.mean += (took - p.mean) / time.Duration(min(p.streak, 32))
+	p.seenAt = now
+	e.paces[step] = p
+	return step
+}
+
+func (e *earlyPlanner) prune(now int64) {
+	if time.Duration(now-e.prunedAt).Abs() < paceLife {
+		return
+	}
+	e.prunedAt = now
+	maps.DeleteFunc(e.paces, func(_ fsm.StepRef, p pace) bool { return time.Duration(now-p.seenAt).Abs() > paceLife })
+}
