@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/etcfiles"
+	"holdfast/sandbox/internal/foreignmounts"
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/protocol"
 )
@@ -102,7 +103,7 @@ func (c *launcherClient) run(cl protocol.Class, theirs *os.File, users, groups i
 		started <- err
 		return
 	}
-	if err := leaveForeignMounts(cl); err != nil {
+	if err := foreignmounts.Leave(cl); err != nil {
 		self.Close()
 		started <- err
 		return

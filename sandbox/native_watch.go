@@ -15,6 +15,7 @@ import (
 	"holdfast/sandbox/internal/lateoutput"
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/space"
 )
 
 // arm starts the clocks and the goroutines of a sandbox that runs.
@@ -216,11 +217,11 @@ func (s *Sandbox) noteFull() (leastFreeBytes int64) {
 		return leastFreeBytes
 	}
 	isFull := func(name string) bool {
-		space := s.memoryDir(name)
-		if !space.Full && space.FreeBytes > 0 {
-			leastFreeBytes = min(leastFreeBytes, space.FreeBytes)
+		dir := s.memoryDir(name)
+		if !dir.Full && dir.FreeBytes > 0 {
+			leastFreeBytes = min(leastFreeBytes, dir.FreeBytes)
 		}
-		return space.Full
+		return dir.Full
 	}
 	s.tmpFull = s.tmpFull || isFull("tmp")
 	s.shmFull = s.shmFull || isFull("dev/shm")
@@ -259,7 +260,7 @@ func (s *Sandbox) memoryDir(name string) Space {
 	if unix.Fstatfs(fd, &st) != nil || st.Type != unix.TMPFS_MAGIC {
 		return Space{}
 	}
-	return spaceOf(&st)
+	return space.Of(&st)
 }
 
 // resolveCached is RESOLVE_CACHED of openat2(2).

@@ -15,6 +15,7 @@ import (
 
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/loopfs"
+	"holdfast/sandbox/internal/space"
 )
 
 // Volume is a writable file system of a fixed size for one sandbox at a time. The
@@ -158,12 +159,12 @@ func (v *Volume) Sync() error { return unix.Syncfs(int(v.dir.Fd())) }
 
 // Used returns the bytes in use, and whether the volume is practically full.
 func (v *Volume) Used() (n int64, full bool) {
-	space := v.Space()
-	return space.UsedBytes, space.Full
+	now := v.Space()
+	return now.UsedBytes, now.Full
 }
 
 // Space may be called after Close.
-func (v *Volume) Space() Space { return spaceOfFile(v.dir) }
+func (v *Volume) Space() Space { return space.OfFile(v.dir) }
 
 // Resize changes how many bytes a volume in memory holds, also while a sandbox uses it.
 func (v *Volume) Resize(size int64) error {

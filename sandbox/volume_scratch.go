@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/space"
 )
 
 // maxSpareInodes is as many files as /tmp holds at most.
@@ -33,7 +34,7 @@ func (s *Scratch) exceededBy(dir *os.File) bool {
 	if s == nil {
 		return false
 	}
-	space := spaceOfFile(dir)
-	exceeded := space.UsedBytes > s.Bytes+int64(os.Getpagesize())-1 || space.Files > s.Inodes // tmpfs rounds its size up
-	return space.Full || s.MaxBytes > 0 && exceeded
+	now := space.OfFile(dir)
+	exceeded := now.UsedBytes > s.Bytes+int64(os.Getpagesize())-1 || now.Files > s.Inodes // tmpfs rounds its size up
+	return now.Full || s.MaxBytes > 0 && exceeded
 }

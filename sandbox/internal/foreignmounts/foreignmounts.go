@@ -1,4 +1,15 @@
-package sandbox
+// Package foreignmounts keeps a launcher from holding the mounts of the host that it does not use.
+//
+// A launcher begins with a copy of every mount of the host, in a namespace of
+// less rights. There the kernel lets nobody take a single one away: they go
+// together, once nothing is open on the mount above them. But where the program
+// is linked with a C library, as by go build without further ado, the launcher
+// has that open for life. So every disk that was mounted when the node began
+// would stay in use after its operator has unmounted it, until the node ends.
+//
+// Therefore the thread that starts a launcher first takes a namespace with the
+// node's own rights, and leaves what no sandbox needs out of it.
+package foreignmounts
 
 import (
 	"errors"
@@ -15,19 +26,9 @@ import (
 	"holdfast/sandbox/internal/protocol"
 )
 
-// A launcher begins with a copy of every mount of the host, in a namespace of
-// less rights. There the kernel lets nobody take a single one away: they go
-// together, once nothing is open on the mount above them. But where the program
-// is linked with a C library, as by go build without further ado, the launcher
-// has that open for life. So every disk that was mounted when the node began
-// would stay in use after its operator has unmounted it, until the node ends.
-//
-// Therefore the thread that starts a launcher first takes a namespace with the
-// node's own rights, and leaves what no sandbox needs out of it.
-
-// leaveForeignMounts gives this thread mounts of its own, without those of the
+// Leave gives this thread mounts of its own, without those of the
 // host that neither the launcher nor a sandbox uses.
-func leaveForeignMounts(c protocol.Class) error {
+func Leave(c protocol.Class) error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return fmt.Errorf("take mounts for the launcher alone: %w", err)
 	}

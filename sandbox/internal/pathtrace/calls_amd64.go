@@ -1,6 +1,6 @@
-package sandbox
+package pathtrace
 
 import "golang.org/x/sys/unix"
 
-// pathFirstCalls look a path up, for Trace.
+// pathFirstCalls look a path up, which is their first argument.
 var pathFirstCalls = []int64{unix.SYS_EXECVE, unix.SYS_OPEN, unix.SYS_STAT, unix.SYS_LSTAT, unix.SYS_ACCESS, unix.SYS_READLINK}
