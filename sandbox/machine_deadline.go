@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/protocol"
 )
 
@@ -55,11 +56,13 @@ func (d *Deadline) Confirm() error {
 // fence is a sandbox whose deadline a launcher enforces.
 type fence struct {
 	id       uint64
-	deadline *Deadline
 	launcher *launcherClient
-	kill     func()
-	sent     int64 // what the launcher has; guarded by fences.sending
 	removed  sync.Once
+
+	// These change only under fences.sending.
+	deadline *Deadline
+	kill     func()
+	sent     int64 // what the launcher has
 }
 
 // fences are those of one Runtime.
@@ -116,6 +119,30 @@ func (d *Deadline) enforce(l *launcherClient, group *cgroup.Group, init *os.File
 		d.machine.announceHold()
 	}
 	return f, nil
+}
+
+// passTo gives the fence of a parked sandbox to its next attempt, whose deadline is then in force. It reports
+// false if the fence is of another kind, or may have stopped the sandbox. Both f and d may be nil.
+func (f *fence) passTo(d *Deadline, kill func()) bool {
+	if f == nil || d == nil {
+		return f == nil && d == nil
+	}
+	set := &d.machine.fences
+	set.sending.Lock()
+	defer set.sending.Unlock()
+	if d.machine != f.deadline.machine || d.suspends != f.deadline.suspends {
+		return false
+	}
+	d.enforced.Store(true)
+	earlier := f.sent
+	f.deadline, f.kill, f.sent = d, kill, d.until.Load()
+	if f.sent != earlier {
+		move := &protocol.MoveRequest{Moves: []protocol.FenceMove{{Fence: f.id, Until: f.sent}}}
+		if _, _, err := f.launcher.call(protocol.Request{Move: move}, nil); err != nil {
+			return false
+		}
+	}
+	return earlier > linux.BootNanos()
 }
 
 // remove has the launcher thaw and forget a sandbox that has been sent SIGKILL. On cgroup v1,

@@ -93,13 +93,21 @@ func (vs *sysViews) create(v *sysView) error {
 }
 
 func (vs *sysViews) newBootID(v *sysView) error {
-	// Every ID has the same length, and truncating would free the file's page for each task.
-	file, err := vs.root.OpenFile(path.Join(v.dir, layout.BootIDFile), os.O_WRONLY|os.O_CREATE, 0o444)
+	file, err := vs.openBootID(v)
 	if err != nil {
 		return err
 	}
-	_, err = file.WriteString(randomUUID() + "\n")
-	return cmp.Or(err, file.Close())
+	return cmp.Or(writeBootID(file), file.Close())
+}
+
+func (vs *sysViews) openBootID(v *sysView) (*os.File, error) {
+	// Every ID has the same length, and truncating would free the file's page for each task.
+	return vs.root.OpenFile(path.Join(v.dir, layout.BootIDFile), os.O_WRONLY|os.O_CREATE, 0o444)
+}
+
+func writeBootID(file *os.File) error {
+	_, err := file.WriteAt([]byte(randomUUID()+"\n"), 0)
+	return err
 }
 
 func randomUUID() string {

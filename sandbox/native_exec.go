@@ -193,6 +193,9 @@ func (p *Process) startInTerminal(sock int, task []byte, c Command) error {
 }
 
 func (s *Sandbox) requestExec(ctx context.Context, fds []int) error {
+	if !s.touch(func() {}) {
+		return errEnded
+	}
 	// The task is sent on the same socket, and the init must not be the one to read it.
 	for !s.taskRead.Load() && ctx.Err() == nil {
 		unread := 0
@@ -222,6 +225,15 @@ func (s *Sandbox) withGroup(read func()) {
 	if !s.ended {
 		read()
 	}
+}
+
+// touch is withGroup for whoever reaches into the sandbox, which is then not used again.
+func (s *Sandbox) touch(use func()) (running bool) {
+	s.withGroup(func() {
+		running, s.touched = true, true
+		use()
+	})
+	return running
 }
 
 // Write sends standard input. It blocks at most until Wait returns.

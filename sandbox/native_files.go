@@ -13,7 +13,7 @@ import (
 // openOfInit opens a file in the init's directory in /proc.
 func (s *Sandbox) openOfInit(name string, flags int) (f *os.File, err error) {
 	err = errEnded
-	s.withGroup(func() {
+	s.touch(func() {
 		found, failed := os.OpenFile(fmt.Sprintf("/proc/%d/%s", linux.PIDOf(s.pidfd), name), flags, 0)
 		if s.alive() { // otherwise the number may be another's
 			f, err = found, failed

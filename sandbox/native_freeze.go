@@ -36,7 +36,7 @@ func (s *Sandbox) Freeze(v *Volume, timeout time.Duration) (thaw func() error, e
 // duplicateConns returns the sockets that hang up when the init and the launcher end.
 func (s *Sandbox) duplicateConns() (init, launcher *os.File, err error) {
 	err = ErrFreezeInterrupted
-	s.withGroup(func() {
+	s.touch(func() {
 		if init, err = duplicateConn(s.conn); err != nil {
 			return
 		}

@@ -20,7 +20,7 @@ import (
 )
 
 // initProcess is an init with its policy in force that waits for a task, and all that
-// belongs to it. It is used once: for one attempt, or for none.
+// belongs to it. It serves one attempt, or several in turn: see Parked.
 type initProcess struct {
 	rt    *Runtime
 	l     *launcherClient
@@ -37,6 +37,9 @@ type initProcess struct {
 	stdin   *os.File    // the command has it too
 	outputs [2]*os.File // our ends of stdout and stderr
 	inputs  [2]*os.File // the command's ends
+
+	series *series  // nil if it serves only one attempt
+	next   *os.File // like command, for the attempt after the one that has ended
 
 	connected atomic.Bool // the node has sockets or routes in its network namespace, which is not used again
 
@@ -371,6 +374,7 @@ func (c *initProcess) waits() bool { return linux.NoneReadable(c.pidfd, c.conn) 
 
 // dispose kills what lives and removes everything.
 func (c *initProcess) dispose() {
+	c.series.close()
 	if c.pidfd != nil {
 		if ns := c.leftNetwork(); ns != nil {
 			defer c.rt.networks.keep(c.owner, ns)
@@ -384,7 +388,8 @@ func (c *initProcess) dispose() {
 		c.pidfd.Close()
 	}
 	c.ipc.leave()
-	linux.CloseFiles(append([]*os.File{c.conn, c.command, c.stdin, c.scratch, c.secrets}, slices.Concat(c.outputs[:], c.inputs[:])...))
+	c.closeStreams()
+	linux.CloseFiles([]*os.File{c.conn, c.command, c.next, c.scratch, c.secrets})
 	if c.group != nil {
 		c.group.Reader = c.owner
 		leave := c.rt.cgroups.Release

@@ -11,8 +11,7 @@ import (
 	"holdfast/sandbox/internal/linux"
 )
 
-// pool keeps inits ready beside the latency path. An init is for one attempt
-// only, never used again: a clean state by construction.
+// pool keeps inits ready beside the latency path. None of them has had a task.
 //
 // It holds as many as were asked for within one demandWindow lately, between
 // Config.Warm and Config.WarmMax: a burst as large as the last one finds them
@@ -284,14 +283,14 @@ func (p *pool) takeFrom(ready chan *initProcess, owner string) *initProcess {
 }
 
 // Stats counts the starts of tasks, and the sandboxes that are ready.
-type Stats struct{ Warm, Cold, Ready uint64 }
+type Stats struct{ Warm, Cold, Reused, Ready uint64 }
 
 // Stats says how the pool does.
 func (r *Runtime) Stats() Stats {
 	r.mu.Lock()
 	p := r.pool
 	r.mu.Unlock()
-	s := Stats{Warm: r.warmStarts.Load(), Cold: r.coldStarts.Load()}
+	s := Stats{Warm: r.warmStarts.Load(), Cold: r.coldStarts.Load(), Reused: r.reusedStarts.Load()}
 	if p != nil {
 		s.Ready = uint64(len(p.inits) + len(p.spare))
 	}

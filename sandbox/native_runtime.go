@@ -21,8 +21,8 @@ type Runtime struct {
 	wg        sync.WaitGroup
 	closeOnce sync.Once
 
-	warmStarts, coldStarts atomic.Uint64
-	colds                  atomic.Uint64 // inits made for one attempt, for their names
+	warmStarts, coldStarts, reusedStarts atomic.Uint64
+	colds                                atomic.Uint64 // inits made for one attempt, for their names
 
 	networks networks
 	ipc      ipcShares
@@ -31,6 +31,7 @@ type Runtime struct {
 	mu     sync.Mutex  // before machine.state
 	trial  volumeTrial // the latest
 	living map[string]*Sandbox
+	parked map[*Parked]bool
 	pool   *pool // from the first Start on
 	slots  slots
 }
@@ -47,7 +48,7 @@ func newRuntime(cfg Config, off protocol.Control) (*Runtime, error) {
 
 // newRuntimeOn is newRuntime on a machine that a test may make up.
 func newRuntimeOn(host hostFacts, cfg Config, off protocol.Control) (*Runtime, error) {
-	r := &Runtime{warmLeast: cfg.Warm, warmSize: max(cfg.WarmMax, cfg.Warm), living: map[string]*Sandbox{}}
+	r := &Runtime{warmLeast: cfg.Warm, warmSize: max(cfg.WarmMax, cfg.Warm), living: map[string]*Sandbox{}, parked: map[*Parked]bool{}}
 	if err := r.configure(host, cfg, off); err != nil {
 		return nil, err
 	}
@@ -101,6 +102,7 @@ func (r *Runtime) Close() error {
 		for _, s := range r.livingSandboxes() {
 			s.Kill(EndShutdown)
 		}
+		r.closeParked()
 		r.wg.Wait()
 		r.endHold()
 		if r.pool != nil { // nobody starts one any more
@@ -169,6 +171,7 @@ func (r *Runtime) warm() *pool {
 // The error is *ErrInvalidSpec, *ErrCannotIsolate, ErrClosed, ctx's, or a
 // failure of the machine.
 func (r *Runtime) Start(ctx context.Context, spec Spec, out Streams) (*Sandbox, error) {
+	defer spec.Parked.Close()
 	spec, err := spec.normalize()
 	if err != nil && r.off&protocol.CtlCheck == 0 {
 		return nil, err
@@ -183,6 +186,13 @@ func (r *Runtime) Start(ctx context.Context, spec Spec, out Streams) (*Sandbox, 
 	s := newSandbox(r, spec)
 	if err := r.reserve(ctx, s); err != nil {
 		return nil, err
+	}
+	if s.reused = s.reuse(spec, out, task) == nil; s.reused {
+		if !spec.proof() {
+			r.reusedStarts.Add(1)
+		}
+		s.arm(ctx)
+		return s, nil
 	}
 	defer func() {
 		if spec.proof() {

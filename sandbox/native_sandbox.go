@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/sandbox/cgroup"
 	"holdfast/sandbox/internal/fuseconn"
 	"holdfast/sandbox/internal/lateoutput"
 	"holdfast/sandbox/internal/linux"
@@ -44,6 +45,11 @@ type Sandbox struct {
 	result  Result
 	gauge   *gauge
 
+	reused  bool         // the init came from Spec.Parked
+	aside   *Parked      // the init, until Park has checked it; nil if it cannot be used again
+	used    cgroup.Usage // for Park, as is the next
+	leftIPC bool
+
 	stopTimeLimits func()
 
 	taskRead atomic.Bool  // see requestExec
@@ -58,6 +64,7 @@ type Sandbox struct {
 	mu       sync.Mutex
 	armed    bool      // open is over, the init's descriptors may be used
 	released bool      // they may not any more: its cgroups may be another's
+	touched  bool      // the node has reached into it, or signalled it
 	why      EndReason // of the first Kill or Stop
 	ended    bool      // the init reported the command's end
 	stopped  *time.Timer
@@ -124,7 +131,8 @@ func (s *Sandbox) open(ctx context.Context, spec Spec, out Streams, task []byte)
 			return err
 		}
 	}
-	if err := linux.SendFDs(s.conn, task, nil); err != nil {
+	s.beginSeries(spec)
+	if err := s.sendTask(task, nil); err != nil {
 		return fmt.Errorf("hand over the task: %w", err)
 	}
 	s.streams, s.files = s.carry(out), out.Files

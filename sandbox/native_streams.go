@@ -29,6 +29,10 @@ func (c *initProcess) openStreams() (theirs []*os.File, err error) {
 	return []*os.File{c.stdin, c.inputs[0], c.inputs[1]}, nil
 }
 
+func (c *initProcess) closeStreams() {
+	linux.CloseFiles([]*os.File{c.stdin, c.outputs[0], c.outputs[1], c.inputs[0], c.inputs[1]})
+}
+
 // carry returns the streams from the init's outputs to the writers.
 func (c *initProcess) carry(out Streams) (streams []*stream) {
 	writers := [2]io.Writer{out.Stdout, out.Stderr}

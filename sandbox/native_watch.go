@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"runtime"
 	"syscall"
 	"time"
@@ -106,6 +107,14 @@ func (s *Sandbox) watch() {
 			s.result.Usage.CPU = time.Duration(last.User+last.System) * time.Microsecond
 		}
 	}
+	s.used, s.leftIPC = use, last.IPC != 0
+	if s.setAside() {
+		s.rt.wg.Add(1)
+		s.aside.register()
+		s.rt.release(s)
+		close(s.done)
+		return
+	}
 	close(s.done)
 	runtime.Gosched() // to whoever waits for it
 	// The init waits to be killed, and would then wait for its turn.
@@ -142,7 +151,9 @@ func (s *Sandbox) reports() (protocol.Report, error) {
 			}
 			return rep, err
 		}
-		if fd >= 0 {
+		if fd >= 0 && rep.Kind == protocol.ReportExited && s.series != nil {
+			s.next = os.NewFile(uintptr(fd), "command")
+		} else if fd >= 0 {
 			unix.Close(fd)
 		}
 		if rep.Kind == protocol.ReportExited || rep.Kind == protocol.ReportExecFailed {
@@ -306,6 +317,7 @@ func (s *Sandbox) force(of *launcherClient) {
 	if !s.armed || s.released || of != nil && s.l != of {
 		return
 	}
+	s.touched = true
 	if err := linux.SignalFD(s.pidfd, unix.SIGKILL, 0); err != nil {
 		s.rt.log.Error("kill a sandbox", "sandbox", s.id, "error", err)
 	}

@@ -19,7 +19,7 @@ func TestExamine(t *testing.T) {
 	if err != nil || e.Cannot != nil {
 		t.Fatalf("%+v, %v", e.Cannot, err)
 	}
-	if held := e.Proof.With(Held); len(held) != len(e.Proof.Checks) || len(held) != len(prover.Checks)+2 {
+	if held := e.Proof.With(Held); len(held) != len(e.Proof.Checks) || len(held) != len(prover.Checks)+3 {
 		t.Errorf("%+v", e.Proof)
 	}
 	if last := e.Abilities[len(e.Abilities)-1]; last.Name != "sandbox" || !last.Available {
@@ -43,7 +43,7 @@ func TestExamineWithoutRoot(t *testing.T) {
 	if e.Cannot == nil || e.Cannot.Ability != "privilege" || e.Cannot.Remedy == "" {
 		t.Errorf("%+v", e.Cannot)
 	}
-	if open := e.Proof.With(NotTried); len(open) != len(prover.Checks)+2 || open[0].Detail == "" {
+	if open := e.Proof.With(NotTried); len(open) != len(prover.Checks)+3 || open[0].Detail == "" {
 		t.Errorf("%+v", e.Proof)
 	}
 	for _, a := range e.Abilities {

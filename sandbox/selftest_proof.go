@@ -44,6 +44,7 @@ func newProof(reason string) Proof {
 	}
 	for _, l := range [][2]string{
 		{checkMemory, "use more memory than the limit"}, {checkProcesses, "start more processes and threads than the limit"},
+		{checkReuse, "leave a trace for the next task in a sandbox that is used again"},
 	} {
 		p.Checks = append(p.Checks, Check{l[0], l[1], NotTried, reason})
 	}
@@ -62,4 +63,5 @@ func (p Proof) set(name string, o Outcome, detail string) {
 const (
 	checkMemory    = "memory"
 	checkProcesses = "processes"
+	checkReuse     = "reuse"
 )

@@ -60,7 +60,7 @@ func (r *Runtime) proveAll(ctx context.Context, p Proof) error {
 	}
 	defer closeHost()
 	for _, prove := range []func(context.Context, Proof) error{
-		func(ctx context.Context, p Proof) error { return r.proveIsolation(ctx, c, p) }, r.proveMemory, r.provePIDs,
+		func(ctx context.Context, p Proof) error { return r.proveIsolation(ctx, c, p) }, r.proveMemory, r.provePIDs, r.proveReuse,
 	} {
 		if err := prove(ctx, p); err != nil {
 			return err
@@ -207,6 +207,10 @@ func (r *Runtime) runProver(ctx context.Context, c prover.Challenge, lim Limits)
 	if err != nil {
 		return Result{}, nil, fmt.Errorf("prove the isolation: %w", err)
 	}
+	return awaitProver(ctx, s, &out)
+}
+
+func awaitProver(ctx context.Context, s *Sandbox, out *bytes.Buffer) (Result, []prover.Finding, error) {
 	res := s.Wait()
 	if err := ctx.Err(); err != nil {
 		return res, nil, err
@@ -215,7 +219,7 @@ func (r *Runtime) runProver(ctx context.Context, c prover.Challenge, lim Limits)
 		return res, nil, fmt.Errorf("the isolation self-test was interrupted: %s", res.Message)
 	}
 	if res.Reason == EndTimeout { // nor does a host that is busy
-		return res, nil, fmt.Errorf("the isolation self-test did not finish in %v", spec.Limits.WallTime)
+		return res, nil, fmt.Errorf("the isolation self-test did not finish in %v", s.limits.WallTime)
 	}
 	var found []prover.Finding
 	if out.Len() > 0 {

@@ -27,7 +27,7 @@ func testProve(t *testing.T, r *Runtime) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(p.With(Held)) != len(prover.Checks)+2 || p.Took <= 0 {
+	if len(p.With(Held)) != len(prover.Checks)+3 || p.Took <= 0 {
 		t.Errorf("%+v", p)
 	}
 	wantExit(t, runSpec(t, r, shell("true")), 0)

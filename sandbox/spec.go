@@ -110,6 +110,12 @@ type Spec struct {
 
 	Ending Ending `json:"-"`
 
+	// Reusable prepares the sandbox for another attempt. Its caller must then call Sandbox.Park or Discard.
+	// It has no effect with anything but an image and a Volume in memory, or on gVisor.
+	Reusable bool `json:"-"`
+	// Parked is used, if it has the same owner, limits, image and Volume. Otherwise Start closes it.
+	Parked *Parked `json:"-"`
+
 	// TolerateLimits lets a command of Exec succeed although it has met a Shortage.
 	TolerateLimits bool `json:"-"`
 

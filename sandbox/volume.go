@@ -33,7 +33,11 @@ type Volume struct {
 
 	onDisk, persistent bool
 	image              fs.FileInfo // of its file, if it is persistent
+	empty              Space       // of a new volume in memory
 }
+
+// volumeFilesMode is that of the directory that Spec.Volume shows.
+const volumeFilesMode = 0o700
 
 // The directories of a volume.
 const (
@@ -52,7 +56,11 @@ func NewMemoryVolume(target string, size int64) (*Volume, error) {
 	if err != nil {
 		return nil, err
 	}
-	return (&Volume{target: target, mount: mount}).open()
+	v, err := (&Volume{target: target, mount: mount}).open()
+	if err == nil {
+		v.empty = v.Space()
+	}
+	return v, err
 }
 
 // NewDiskVolume creates a volume in space that it reserves in the directory dir.
@@ -126,7 +134,7 @@ func (v *Volume) open() (_ *Volume, err error) {
 	if v.dir, err = v.top.Open("."); err != nil {
 		return nil, err
 	}
-	for name, mode := range map[string]fs.FileMode{volumeFiles: 0o700, volumeUpper: 0o755, volumeWorkDir: 0o700} {
+	for name, mode := range map[string]fs.FileMode{volumeFiles: volumeFilesMode, volumeUpper: 0o755, volumeWorkDir: 0o700} {
 		if err = v.top.Mkdir(name, mode); err == nil {
 			err = v.top.Chmod(name, mode) // whatever the umask
 		}
@@ -258,7 +266,7 @@ func (v *Volume) Empty() error {
 			return err
 		}
 	}
-	return emptyDir(v.root, 0o700)
+	return emptyDir(v.root, volumeFilesMode)
 }
 
 func emptyDir(dir *os.Root, mode fs.FileMode) error {

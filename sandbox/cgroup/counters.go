@@ -14,7 +14,7 @@ import (
 // group is used again, by version and controller.
 var counterFiles = [3]map[string][]string{
 	1: {Memory: {peakV1, swapPeakV1, "memory.oom_control", "memory.usage_in_bytes"}, CPUAcct: {cpuV1}, PIDs: {"pids.current", "pids.events"}, CPU: {quotaV1, "cpu.stat"}},
-	2: {Memory: {"memory.peak", "memory.events"}, CPU: {"cpu.stat"}},
+	2: {Memory: {peakV2, "memory.events"}, CPU: {"cpu.stat"}},
 }
 
 // The files of v1 that count from the last write on.
@@ -23,6 +23,9 @@ const (
 	swapPeakV1 = "memory.memsw.max_usage_in_bytes" // memory and swap together
 	cpuV1      = "cpuacct.usage"
 )
+
+// peakV2 does so only for the descriptor that was written to, and from Linux 6.12 on.
+const peakV2 = "memory.peak"
 
 // These are no counters. The quota is written again for each attempt, too.
 const (
@@ -83,6 +86,15 @@ func (d groupDir) read(file string, buf []byte) ([]byte, error) {
 		return nil, &os.PathError{Op: "read", Path: filepath.Join(d.path, file), Err: err}
 	}
 	return buf[:n], nil
+}
+
+// rewrite writes to a file that is open.
+func (d groupDir) rewrite(file, value string) error {
+	fd, ok := d.counters[file]
+	if !ok {
+		return &os.PathError{Op: "write", Path: filepath.Join(d.path, file), Err: os.ErrNotExist}
+	}
+	return retry(func() error { _, err := unix.Pwrite(fd, []byte(value), 0); return err })
 }
 
 // OOMKills reads only that counter of Usage.

@@ -56,6 +56,7 @@ type Group struct {
 	missing [][]string // what they lack, by directory and at last for IO
 
 	throttledBefore time.Duration // of earlier attempts: the counter cannot be reset
+	cpuBefore       time.Duration // of the earlier tasks of a Series
 }
 
 // NotEnforced names what Limit was to bound and the kernel has no file for.
@@ -254,12 +255,12 @@ func (g *Group) CPU() (time.Duration, bool) {
 	for _, d := range g.dirs {
 		if d.version == 2 {
 			if us, ok := d.field("cpu.stat", "usage_usec"); ok {
-				return time.Duration(us) * time.Microsecond, true
+				return time.Duration(us)*time.Microsecond - g.cpuBefore, true
 			}
 		}
 		if d.has(CPUAcct) {
 			if ns, ok := d.number("cpuacct.usage"); ok {
-				return time.Duration(ns), true
+				return time.Duration(ns) - g.cpuBefore, true
 			}
 		}
 	}
@@ -280,7 +281,7 @@ func (g *Group) Usage() Usage {
 
 func (d groupDir) memory(u *Usage) {
 	if d.version == 2 {
-		u.MemoryPeakBytes, _ = d.number("memory.peak")
+		u.MemoryPeakBytes, _ = d.number(peakV2)
 		u.OOMKills, _ = d.field("memory.events", "oom_kill")
 	} else {
 		u.MemoryPeakBytes, _ = d.number(peakV1)

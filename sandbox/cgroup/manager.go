@@ -43,6 +43,8 @@ type Manager struct {
 	mu   sync.Mutex  // leaf
 	idle []*Group    // see Release
 	rest *time.Timer // until they are removed
+
+	inotify *int // see openInotify; guarded by mu
 }
 
 // Open makes the parent groups "holdfast-<name>" and locks them. The error is
@@ -322,6 +324,9 @@ func (m *Manager) Close() error {
 	m.mu.Lock()
 	if m.rest != nil {
 		m.rest.Stop()
+	}
+	if m.inotify != nil {
+		unix.Close(*m.inotify)
 	}
 	m.mu.Unlock()
 	errs := []error{m.Trim()}

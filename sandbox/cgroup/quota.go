@@ -37,7 +37,7 @@ func (g *Group) Throttled() time.Duration {
 		}
 		if d.version == 2 {
 			us, _ := d.field("cpu.stat", "throttled_usec")
-			return time.Duration(us) * time.Microsecond
+			return time.Duration(us)*time.Microsecond - g.throttledBefore
 		}
 		ns, _ := d.field("cpu.stat", "throttled_time")
 		return time.Duration(ns) - g.throttledBefore

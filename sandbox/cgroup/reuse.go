@@ -3,8 +3,6 @@ package cgroup
 import (
 	"slices"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // A group takes several times as long to make and to remove, in the kernel's
@@ -102,14 +100,7 @@ func (d groupDir) renew(lim Limits) bool {
 		n, ok := d.number(file)
 		return ok && n <= most
 	}
-	reset := func(file string) bool {
-		fd, ok := d.counters[file]
-		if ok {
-			err := retry(func() error { _, err := unix.Pwrite(fd, []byte("0"), 0); return err })
-			ok = err == nil
-		}
-		return ok
-	}
+	reset := func(file string) bool { return d.rewrite(file, "0") == nil }
 	if d.has(PIDs) && (!is("pids.current", 0) || d.refusedPIDs() > 0) {
 		return false
 	}
@@ -131,10 +122,5 @@ func (d groupDir) renew(lim Limits) bool {
 	if !d.has(CPU) || lim.CPUMillis == 0 {
 		return true
 	}
-	fd, ok := d.counters[quotaV1]
-	if ok {
-		err := retry(func() error { _, err := unix.Pwrite(fd, []byte(quota(lim.quotaMillis())), 0); return err })
-		ok = err == nil
-	}
-	return ok
+	return d.rewrite(quotaV1, quota(lim.quotaMillis())) == nil
 }

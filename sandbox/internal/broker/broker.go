@@ -49,6 +49,8 @@ type Broker struct {
 	cancel   context.CancelFunc
 	serving  sync.WaitGroup
 
+	called atomic.Bool
+
 	maxSockets atomic.Int64
 	refused    atomic.Bool // a socket, at maxSockets
 	addressed  bool        // lo has secondLoopback
@@ -80,6 +82,9 @@ func (b *Broker) Refusals() (messages []string) {
 	return messages
 }
 
+// Called reports whether the sandbox has ever made a call.
+func (b *Broker) Called() bool { return b.called.Load() }
+
 // Start serves the listener until Stop.
 func (b *Broker) Start(task Task) {
 	b.task = task
@@ -107,6 +112,9 @@ func (b *Broker) serve(ctx context.Context) {
 	for cost := 0; limiter.WaitN(ctx, cost) == nil; {
 		call, err := b.listener.Next()
 		cost = 1
+		if err != io.EOF {
+			b.called.Store(true)
+		}
 		switch {
 		case err == io.EOF:
 			return

@@ -81,7 +81,7 @@ func launch() error {
 }
 
 func classOfEnvironment() protocol.Class {
-	off, _ := strconv.ParseUint(os.Getenv(protocol.OffVariable), 10, 32)
+	off, _ := strconv.ParseUint(os.Getenv(protocol.OffVariable), 10, 64)
 	return protocol.Class{Root: os.Getenv(protocol.RootVariable), Off: protocol.Control(off)}
 }
 

@@ -1,7 +1,6 @@
 package launcher
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -9,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/traces"
 )
 
 var errWrongNetwork = errors.New("the launcher is in a network namespace that is not its own")
@@ -32,40 +32,14 @@ func (l *launcher) leave() error {
 	return nil
 }
 
-// untouched says whether no packet was ever sent in this thread's network
-// namespace, and no socket of any kind is left: a process outside may hold one
-// that came to it through a socket in a grant.
+// untouched says whether nothing has happened in this thread's network namespace.
 func untouched() bool {
-	var buf [4096]byte
-	sockets, err := readOnce("/proc/thread-self/net/sockstat", buf[:])
-	if err != nil || !bytes.HasPrefix(sockets, []byte("sockets: used 0\n")) {
-		return false
-	}
-	devices, err := readOnce("/proc/thread-self/net/dev", buf[:])
-	if err != nil || len(devices) == len(buf) {
-		return false
-	}
-	lines := bytes.Split(bytes.TrimSpace(devices), []byte("\n"))
-	if len(lines) < 3 { // two are headings
-		return false
-	}
-	for _, l := range lines[2:] {
-		_, counters, ok := bytes.Cut(l, []byte(":"))
-		if !ok || len(bytes.Trim(counters, " 0")) > 0 {
-			return false
-		}
-	}
-	return true
-}
-
-func readOnce(path string, buf []byte) ([]byte, error) {
-	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	network, err := traces.OpenNetwork("/proc/thread-self")
 	if err != nil {
-		return nil, err
+		return false
 	}
-	defer unix.Close(fd)
-	n, err := unix.Read(fd, buf)
-	return buf[:max(n, 0)], err
+	defer network.Close()
+	return network.Untouched()
 }
 
 func (s *script) loopback() {

@@ -2,7 +2,7 @@ package protocol
 
 // Control is a part of the isolation that a test of package sandbox can switch
 // off, to show that the test would notice. Nothing outside can.
-type Control uint32
+type Control uint64
 
 const (
 	CtlNet Control = 1 << iota
@@ -34,4 +34,24 @@ const (
 	CtlPrivate // grants that nothing is mounted into later; handled by the node
 	CtlStamps  // time stamps without the packets that they are of
 	CtlDebt    // deaths that wait for no CPU quota; handled by the node
+
+	// The checks and resets between two tasks in one sandbox: see package traces.
+	CtlLeftProcess
+	CtlLeftFile
+	CtlLeftAttribute
+	CtlLeftIPC
+	CtlLeftSocket
+	CtlLeftNodeCall
+	CtlLeftMemory
+	CtlLeftLimit
+	CtlLeftReader
+	CtlResetSignals
+	CtlResetFiles
+	CtlResetMode
+	CtlResetTimes
+	CtlResetPeak
+	CtlResetQuota
+	CtlResetCPUTime
+	CtlResetBootID
+	CtlResetFence
 )

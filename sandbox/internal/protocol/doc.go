@@ -1,7 +1,7 @@
 // Package protocol has the messages between the node and its children, over SOCK_SEQPACKET sockets.
 //
 // The node sends the launcher a Request and gets an Answer, both as JSON with descriptors beside them.
-// It sends each init one Task, and gets Reports, both in the host's byte order.
+// It sends an init one Task at a time, and gets Reports, both in the host's byte order.
 //
 // # Invariants
 //

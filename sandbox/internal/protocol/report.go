@@ -18,7 +18,7 @@ const (
 	ReportSetup                 // a step of the script failed: Step, Errno
 	ReportCommand               // policy is in force; with the pidfd of the command's process, which waits for the task
 	ReportExecFailed            // Step is the stage, Errno
-	ReportExited                // Status, usage
+	ReportExited                // Status, usage; after TaskReusable, perhaps with the pidfd of the next command's process
 	ReportListener              // with the listener of the seccomp filter, before ReportCommand
 )
 
@@ -50,6 +50,7 @@ type Report struct {
 
 	TmpFull int64 // 1 if the command ended with /tmp full
 	ShmFull int64 // likewise for /dev/shm
+	IPC     int64 // with that pidfd: 1 if System V objects may be left
 }
 
 // ReportSize is the length of a Report in bytes.

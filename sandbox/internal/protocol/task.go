@@ -30,7 +30,24 @@ const (
 
 	TaskIdle     = 2 // see Spec.Idle
 	TaskTerminal = 4 // stdin becomes the controlling terminal
+
+	// TaskReusable has the init prepare for another task after this one. The next two are for its negative controls.
+	TaskReusable       = 8
+	TaskKeepsSignals   = 16
+	TaskKeepsProcesses = 32
 )
+
+// MarkReusable sets TaskReusable in an encoded task.
+func MarkReusable(task []byte, off Control) {
+	flags := binary.NativeEndian.Uint32(task[TaskHead-4:]) | TaskReusable
+	if off&CtlResetSignals != 0 {
+		flags |= TaskKeepsSignals
+	}
+	if off&CtlLeftProcess != 0 {
+		flags |= TaskKeepsProcesses
+	}
+	binary.NativeEndian.PutUint32(task[TaskHead-4:], flags)
+}
 
 // Task is what an init is to run.
 type Task struct {

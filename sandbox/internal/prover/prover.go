@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -27,13 +28,16 @@ type Challenge struct {
 	Weaker     []string          `json:"weaker,omitempty"`   // layers that are not there
 	CorePiped  bool              `json:"core_piped,omitempty"`
 	Amount     int               `json:"amount,omitempty"` // bytes, or threads
+	Leave      []string          `json:"leave,omitempty"`  // names of Traces
 }
 
 const (
 	TaskEscape = "walls"
 	TaskMemory = "memory"
 	TaskPIDs   = "pids"
-	TaskWrite  = "write" // not an escape: see TryVolumes
+	TaskWrite  = "write"  // not an escape: see TryVolumes
+	TaskTraces = "traces" // look for those of an earlier task, and then leave some
+	taskWait   = "wait"
 )
 
 // Finding is what the prover says of one check.
@@ -73,6 +77,10 @@ func prove() int {
 		for _, check := range Checks {
 			found = append(found, check.Run(c))
 		}
+	case TaskTraces:
+		found = append(found, lookForTraces(), leaveTraces(c.Leave))
+	case taskWait:
+		time.Sleep(time.Hour)
 	case TaskWrite:
 		if os.WriteFile(TrialFile, []byte(TrialText), 0o600) != nil {
 			return 1

@@ -1,6 +1,6 @@
 // Package rawclone has all the code that runs after a raw clone of this Go program, and the functions that start it:
 //
-//	init, command and Exec's supervisor   init.go, init_exec.go   cloned from the launcher
+//	init, command and Exec's supervisor   init*.go                cloned from the launcher
 //	cleanup process                       cleanup.go              shares the node's memory
 //	freeze guard                          freezeguard.go          shares the node's memory
 //

@@ -84,10 +84,16 @@ type initMemory struct {
 type commandMemory struct {
 	stack   [stackSize]byte // first, where it is aligned
 	failure [2]int32        // stage and errno
-	cands   [protocol.MaxCandidates + 1]uintptr
-	argv    [protocol.MaxCommand + 1]uintptr
-	envv    [protocol.MaxEnv + 1]uintptr
-	msg     [protocol.MsgSize]byte
+
+	taskHdr     Msghdr
+	taskIov     [2]uintptr
+	taskControl [32]byte // 16 bytes of header and three descriptors
+	received    uintptr  // bytes of msg
+
+	cands [protocol.MaxCandidates + 1]uintptr
+	argv  [protocol.MaxCommand + 1]uintptr
+	envv  [protocol.MaxEnv + 1]uintptr
+	msg   [protocol.MsgSize]byte
 }
 
 // stackSize is enough for any chain of nosplit functions: the linker refuses

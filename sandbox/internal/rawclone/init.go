@@ -62,12 +62,7 @@ func initMain(im *Image) {
 //go:norace
 //go:nocheckptr
 func initTask(im *Image) {
-	// The child borrows our memory until it executes the command or exits: no
-	// page tables are copied, and its failure is found here. It is made before
-	// the task comes, so that a warm start waits for no fork; with CLONE_VFORK we
-	// would sleep in a state that counts as load.
-	stack := uintptr(unsafe.Pointer(&im.stack)) + unsafe.Sizeof(im.stack)
-	pid, errno := cloned(cloneChild(unix.SYS_CLONE, uintptr(unix.SIGCHLD)|unix.CLONE_VM|unix.CLONE_PIDFD, stack, uintptr(unsafe.Pointer(&im.pidfd)), address(commandMain), im))
+	pid, errno := cloneCommand(im)
 	if errno != 0 {
 		say(im, protocol.ReportExecFailed, protocol.StageFork, errno)
 		exit(121)
@@ -75,8 +70,61 @@ func initTask(im *Image) {
 	// Only the command may hold the streams, or the node never sees their end.
 	sys(unix.SYS_CLOSE_RANGE, 0, 2, 0)
 	blockSignals(im, initSignals)
-	sendCommand(im)
-	sys(unix.SYS_CLOSE, uintptr(im.pidfd), 0, 0)
+	sendPidfd(im, protocol.ReportCommand, 0)
+	left := int32(protocol.LeftNothing)
+	for pid != 0 {
+		sys(unix.SYS_CLOSE, uintptr(im.pidfd), 0, 0)
+		awaitCommand(im, pid)
+		left, pid = leftBehind(im), 0
+		flags := taskFlags(im)
+		if flags&protocol.TaskReusable != 0 && (left == protocol.LeftNothing || flags&protocol.TaskKeepsProcesses != 0) {
+			pid = prepareNext(im, flags)
+		}
+		if pid != 0 {
+			sendPidfd(im, protocol.ReportExited, protocol.LeftNothing)
+		}
+	}
+	say(im, protocol.ReportExited, left, 0)
+	if left == protocol.LeftNothing {
+		// Our end takes the kernel longer than all that the command did, and the
+		// node is to get the processor first. It kills us, or dies.
+		sys(unix.SYS_READ, InitSock, uintptr(unsafe.Pointer(&im.status)), unsafe.Sizeof(im.status))
+		exit(0)
+	}
+	// The other processes may be in their grace period. If not, the node kills us.
+	for {
+		if _, e := sys(unix.SYS_WAIT4, ^uintptr(0), 0, unix.WALL); e != 0 && e != syscall.EINTR {
+			exit(0)
+		}
+	}
+}
+
+// cloneCommand makes the command's process. It borrows our memory until it executes the command or
+// exits: no page tables are copied, and its failure is found here. It is made before
+// the task comes, so that a warm start waits for no fork; with CLONE_VFORK we
+// would sleep in a state that counts as load.
+//
+//go:nosplit
+//go:noinline
+//go:norace
+//go:nocheckptr
+func cloneCommand(im *Image) (pid uintptr, e syscall.Errno) {
+	stack := uintptr(unsafe.Pointer(&im.stack)) + unsafe.Sizeof(im.stack)
+	return cloned(cloneChild(unix.SYS_CLONE, uintptr(unix.SIGCHLD)|unix.CLONE_VM|unix.CLONE_PIDFD, stack, uintptr(unsafe.Pointer(&im.pidfd)), address(commandMain), im))
+}
+
+//go:nosplit
+//go:norace
+//go:nocheckptr
+func taskFlags(im *Image) uint32 { return (*[protocol.TaskHead / 4]uint32)(unsafe.Pointer(&im.msg))[4] }
+
+// awaitCommand serves Exec until the command has ended, and fills in the report of that.
+//
+//go:nosplit
+//go:noinline
+//go:norace
+//go:nocheckptr
+func awaitCommand(im *Image, pid uintptr) {
 	for {
 		w, _, e := syscall.RawSyscall6(unix.SYS_WAIT4, ^uintptr(0), uintptr(unsafe.Pointer(&im.status)), unix.WNOHANG, uintptr(unsafe.Pointer(&im.usage)), 0, 0)
 		if e == syscall.EINTR {
@@ -105,20 +153,6 @@ func initTask(im *Image) {
 	im.report.MaxRSS = im.usage[4]
 	im.report.TmpFull = isFull(im, "/tmp\x00")
 	im.report.ShmFull = isFull(im, "/dev/shm\x00")
-	left := leftBehind(im)
-	say(im, protocol.ReportExited, left, 0)
-	if left == protocol.LeftNothing {
-		// Our end takes the kernel longer than all that the command did, and the
-		// node is to get the processor first. It kills us, or dies.
-		sys(unix.SYS_READ, InitSock, uintptr(unsafe.Pointer(&im.status)), unsafe.Sizeof(im.status))
-		exit(0)
-	}
-	// The other processes may be in their grace period. If not, the node kills us.
-	for {
-		if _, e := sys(unix.SYS_WAIT4, ^uintptr(0), 0, unix.WALL); e != 0 && e != syscall.EINTR {
-			exit(0)
-		}
-	}
 }
 
 // isFull returns 1 if the file system at path, which ends in NUL, is out of space or inodes.
@@ -165,11 +199,11 @@ func leftBehind(im *Image) int32 {
 //go:nocheckptr
 func commandMain(im *Image) {
 	sys(unix.SYS_SETSID, 0, 0, 0)
-	n, e := sys(unix.SYS_READ, InitSock, uintptr(unsafe.Pointer(&im.msg)), protocol.MsgSize)
+	n, e := readTask(im)
 	switch {
 	case e != 0 || n == 0:
 		im.failure[0] = protocol.StageGone
-	case !parse(im, n):
+	case im.taskHdr.flags&unix.MSG_CTRUNC != 0 || !parse(im, n):
 		im.failure[0], im.failure[1] = protocol.StageMessage, int32(syscall.EBADMSG)
 	default:
 		execTask(im)
@@ -184,7 +218,7 @@ func commandMain(im *Image) {
 //go:norace
 //go:nocheckptr
 func execTask(im *Image) {
-	flags := (*[protocol.TaskHead / 4]uint32)(unsafe.Pointer(&im.msg))[4]
+	flags := taskFlags(im)
 	for flags&protocol.TaskIdle != 0 {
 		sys(unix.SYS_CLOSE, InitSock, 0, 0)
 		sys(unix.SYS_PPOLL, 0, 0, 0)
@@ -257,15 +291,15 @@ func parse(im *Image, n uintptr) bool {
 	return at == n
 }
 
-// sendCommand says that all is ready, and passes the pidfd of the command's process,
+// sendPidfd sends a report with the pidfd of the command's process,
 // with which the node can send it a signal. That process may not have run yet.
 //
 //go:nosplit
 //go:noinline
 //go:norace
 //go:nocheckptr
-func sendCommand(im *Image) {
-	im.report.Kind, im.report.Step, im.report.Errno = protocol.ReportCommand, 0, 0
+func sendPidfd(im *Image, kind, step int32) {
+	im.report.Kind, im.report.Step, im.report.Errno = kind, step, 0
 	im.iov = [2]uintptr{uintptr(unsafe.Pointer(&im.report)), unsafe.Sizeof(im.report)}
 	im.hdr.Iov, im.hdr.IovLen = uintptr(unsafe.Pointer(&im.iov)), 1
 	c := (*unix.Cmsghdr)(unsafe.Pointer(&im.control))

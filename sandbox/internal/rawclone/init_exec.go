@@ -34,7 +34,7 @@ func blockSignals(im *Image, set uint64) {
 func awaitEvent(im *Image) {
 	sig, _, _ := syscall.RawSyscall6(unix.SYS_RT_SIGTIMEDWAIT, uintptr(unsafe.Pointer(&im.signals)), 0, 0, 8, 0, 0)
 	for sig == uintptr(protocol.ExecSignal) {
-		// sendCommand has set up the rest of the header.
+		// sendPidfd has set up the rest of the header.
 		im.hdr.ControlLen = unix.SizeofCmsghdr + 4*(1+protocol.NumStreams)
 		if n, _ := sys(unix.SYS_RECVMSG, InitSock, uintptr(unsafe.Pointer(&im.hdr)), unix.MSG_DONTWAIT); n != 1 {
 			return
@@ -145,7 +145,7 @@ func openTerminal(im *Image) syscall.Errno {
 		return e
 	}
 	im.pidfd = int32(master)
-	sendCommand(im)
+	sendPidfd(im, protocol.ReportCommand, 0)
 	for fd := range uintptr(protocol.NumStreams) {
 		sys(unix.SYS_DUP3, peer, fd, 0)
 	}

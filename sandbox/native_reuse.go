@@ -1,0 +1,263 @@
+package sandbox
+
+import (
+	"errors"
+	"maps"
+	"os"
+	"reflect"
+	"slices"
+
+	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/traces"
+)
+
+// An init whose task has left no trace can serve another attempt, which gets a Sandbox of its own.
+// Package traces lists what is checked and reset.
+
+// Parked is a sandbox that is as clean as a new one, for Spec.Parked. It holds nothing of its last task.
+type Parked struct{ init *initProcess }
+
+// series is what an init needs to serve several attempts. It is made before the first runs.
+type series struct {
+	spec       Spec // see sharedPart
+	cgroup     *cgroup.Series
+	namespaces *traces.Inspector
+	volume     *traces.Directory // nil without one
+	bootID     *os.File
+}
+
+// sharedPart returns what the attempts in one sandbox have in common, or false if the spec asks
+// for anything else that is not the command's own. So a new field of Spec rules reuse out.
+func (s Spec) sharedPart() (shared Spec, ok bool) {
+	shared = Spec{Owner: s.Owner, Network: s.Network, Limits: s.Limits, RootFS: s.RootFS, User: s.User, Volume: s.Volume, Reusable: true}
+	if len(s.Mounts) == 0 || len(s.Mounts) == 1 && s.proof() {
+		s.Mounts = nil
+	}
+	s.ID, s.Command, s.Env, s.WorkDir, s.Stdin, s.StdinFile = "", nil, nil, "", nil, nil
+	s.Deadline, s.Ending, s.TolerateLimits, s.Parked = nil, Ending{}, false, nil
+	if len(s.VolumeLayers) == 0 {
+		s.VolumeLayers = nil
+	}
+	plainVolume := s.Volume == nil || !s.Volume.onDisk && s.Volume.annex == nil && s.Volume.layered == nil
+	return shared, s.Reusable && s.Owner != "" && plainVolume && !s.Limits.anyIO() && reflect.DeepEqual(&s, &shared)
+}
+
+// beginSeries leaves c.series nil if the init cannot serve another attempt.
+func (c *initProcess) beginSeries(spec Spec) {
+	shared, ok := spec.sharedPart()
+	if !ok || len(c.rt.weaker) > 0 || c.secrets != nil {
+		return
+	}
+	c.series = &series{spec: shared}
+	if err := c.series.open(c); err != nil || !c.alive() {
+		c.rt.log.Debug("a sandbox will not be used again", "error", err)
+		c.series.close()
+		c.series = nil
+	}
+}
+
+func (r *series) open(c *initProcess) (err error) {
+	if r.cgroup, err = c.rt.cgroups.NewSeries(c.group); err != nil {
+		return err
+	}
+	if r.namespaces, err = traces.Inspect(linux.PIDOf(c.pidfd)); err != nil {
+		return err
+	}
+	if v := r.spec.Volume; v != nil {
+		if r.volume, err = traces.OpenDirectory(v.root, volumeFilesMode, v.empty); err != nil {
+			return err
+		}
+	}
+	r.bootID, err = c.l.sys.openBootID(c.view)
+	return err
+}
+
+func (r *series) close() {
+	if r == nil {
+		return
+	}
+	if r.cgroup != nil {
+		r.cgroup.Close()
+	}
+	if r.namespaces != nil {
+		r.namespaces.Close()
+	}
+	if r.volume != nil {
+		r.volume.Close()
+	}
+	linux.CloseFiles([]*os.File{r.bootID})
+}
+
+// setAside takes the init from a sandbox that has its result, if that may be parked.
+func (s *Sandbox) setAside() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.next == nil || s.touched && s.rt.off&protocol.CtlLeftNodeCall == 0 || s.why != "" {
+		return false
+	}
+	s.released = true
+	s.aside = &Parked{s.initProcess}
+	return true
+}
+
+// Park checks and resets the sandbox of a Reusable spec, and empties its Volume. It returns nil if
+// anything is left of the task. Call it or Discard once, after Wait, when the files have been read.
+func (s *Sandbox) Park() *Parked {
+	p, _ := s.park()
+	return p
+}
+
+// Discard is Park for a sandbox that nobody needs.
+func (s *Sandbox) Discard() { s.aside.Close() }
+
+func (s *Sandbox) park() (*Parked, []traces.Kind) {
+	if !s.aside.take() {
+		return nil, []traces.Kind{traces.Process}
+	}
+	c, r, f := s.initProcess, s.series, &traces.Findings{Off: s.rt.off}
+	c.closeStreams() // what they hold is charged to the task
+	c.command.Close()
+	c.command, c.next = c.next, nil
+	f.Note(traces.IPC, s.leftIPC)
+	f.Note(traces.NodeCall, c.broker.Called())
+	f.Note(traces.Limit, s.result.PIDsReached || r.cgroup.MetMemoryLimit(s.used))
+	r.namespaces.Clean(f)
+	if r.volume != nil {
+		r.volume.Clean(f)
+	}
+	f.Note(traces.Memory, r.cgroup.HasResidue())
+	if len(f.Kinds) == 0 {
+		s.reset(f)
+	}
+	p := &Parked{c}
+	if len(f.Kinds) > 0 {
+		p.dispose()
+		return nil, f.Kinds
+	}
+	p.register()
+	return p, nil
+}
+
+func (s *Sandbox) reset(f *traces.Findings) {
+	r := s.series
+	opened, err := r.cgroup.HideTotals()
+	f.Note(traces.Reader, opened)
+	f.Note(traces.Failure, err != nil)
+	f.Reset(protocol.CtlResetPeak, r.cgroup.ResetPeak)
+	f.Reset(protocol.CtlResetQuota, r.cgroup.ResetQuota)
+	f.Reset(protocol.CtlResetBootID, func() error { return writeBootID(r.bootID) })
+	if f.Off&protocol.CtlResetCPUTime == 0 {
+		r.cgroup.Subtract(s.used.CPU, s.result.Usage.Throttled)
+	}
+	_, err = s.openStreams()
+	f.Note(traces.Failure, err != nil)
+}
+
+// reuse hands a task to the init of a parked sandbox. After an error, none of the task's code has run.
+func (s *Sandbox) reuse(spec Spec, out Streams, task []byte) error {
+	if !spec.Parked.take() {
+		return errUnfit
+	}
+	c := spec.Parked.init
+	if err := s.handOver(c, spec, task); err != nil {
+		s.initProcess = nil
+		spec.Parked.dispose()
+		return err
+	}
+	s.rt.wg.Done() // the sandbox has a count of its own
+	s.streams = s.carry(out)
+	return nil
+}
+
+var errUnfit = errors.New("the parked sandbox has ended, or is of another kind")
+
+func (s *Sandbox) handOver(c *initProcess, spec Spec, task []byte) error {
+	shared, ok := spec.sharedPart()
+	if !ok || c.rt != s.rt || !reflect.DeepEqual(&shared, &c.series.spec) {
+		return errUnfit
+	}
+	if s.rt.off&protocol.CtlResetFence == 0 && !c.fence.passTo(spec.Deadline, func() { s.force(c.l) }) {
+		return errUnfit
+	}
+	if err := fillStdin(c.stdin, spec.Stdin); err != nil {
+		return err
+	}
+	if spec.Volume != nil {
+		if err := spec.Volume.handOver(volumeFiles, c.who.host); err != nil {
+			return err
+		}
+	}
+	if !c.l.alive() || c.broker.Called() && s.rt.off&protocol.CtlLeftNodeCall == 0 || !c.waits() {
+		return errUnfit
+	}
+	s.initProcess = c
+	s.refreshEtc()
+	stdin := c.stdin
+	if spec.StdinFile != nil {
+		stdin = spec.StdinFile
+	}
+	return c.sendTask(task, []int{int(stdin.Fd()), int(c.inputs[0].Fd()), int(c.inputs[1].Fd())})
+}
+
+// sendTask passes streams only to an init that has had a task.
+func (c *initProcess) sendTask(task []byte, streams []int) error {
+	if c.series != nil {
+		protocol.MarkReusable(task, c.rt.off)
+	}
+	return linux.SendFDs(c.conn, task, streams)
+}
+
+// Close removes the sandbox, unless a Start has taken it. It does not wait, and p may be nil.
+func (p *Parked) Close() {
+	if p.take() {
+		p.dispose()
+	}
+}
+
+// register makes the sandbox available to take. From setAside until it is reused or
+// gone, it has a count in Runtime.wg.
+func (p *Parked) register() {
+	r := p.init.rt
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.isClosed() {
+		p.dispose()
+		return
+	}
+	r.parked[p] = true
+}
+
+// take is true for one caller after register.
+func (p *Parked) take() bool {
+	if p == nil {
+		return false
+	}
+	r := p.init.rt
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	defer delete(r.parked, p)
+	return r.parked[p]
+}
+
+func (p *Parked) dispose() {
+	go func() {
+		c := p.init
+		defer c.rt.wg.Done()
+		c.fence.remove()
+		c.releaseCPU()
+		c.group.KillAll() // it also thaws what a launcher has frozen before it died
+		c.dispose()
+	}()
+}
+
+// closeParked follows refuseLaunches.
+func (r *Runtime) closeParked() {
+	r.mu.Lock()
+	all := slices.Collect(maps.Keys(r.parked))
+	r.mu.Unlock()
+	for _, p := range all {
+		p.Close()
+	}
+}
