@@ -120,7 +120,7 @@ var features = []feature.Feature{
 }
 
 // attemptHooks prepare each attempt in this order. A later hook overrides the
-// variables of an earlier one, and finishes before it.
+// variables of an earlier one, and finishes before it. The executor puts reuse.Store.Hook first.
 var attemptHooks = []attempt.Hook{
 	attempt.NamespaceHook,             // first: an attempt that it postpones has prepared nothing
 	hostmounts.Hook,                   // likewise

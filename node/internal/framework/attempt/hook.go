@@ -38,8 +38,10 @@ type Attempt struct {
 	// Booted is a sandbox that already runs on the files of Sandbox.Overlay, or nil. Its hook closes it.
 	Booted *sandbox.Booted
 
-	// KeptVolume is the emptied volume of a sandbox that the attempt's batch has running, or nil.
+	// KeptVolume is the emptied volume of a sandbox that is parked, or that the attempt's batch has running, or nil.
 	KeptVolume *sandbox.Volume
+	// Holds may begin with those of a parked sandbox.
+	Holds Holds
 
 	// Mounts is nil without a mount of the host's.
 	Mounts Mounts
@@ -68,7 +70,7 @@ type Attempt struct {
 func (a *Attempt) Copy() *Attempt {
 	return &Attempt{
 		Run: a.Run, Host: a.Host, Sandbox: a.Sandbox, Streams: a.Streams, Memory: a.Memory, Booted: a.Booted,
-		KeptVolume: a.KeptVolume, Mounts: a.Mounts, Traffic: a.Traffic, Outside: a.Outside, Connections: a.Connections,
+		KeptVolume: a.KeptVolume, Holds: a.Holds, Mounts: a.Mounts, Traffic: a.Traffic, Outside: a.Outside, Connections: a.Connections,
 		started: a.started, judges: a.judges, finish: a.finish, cleanups: a.cleanups, notes: a.notes, devices: a.devices,
 	}
 }
@@ -119,6 +121,29 @@ func (a *Attempt) OnFinish(f func(context.Context, *worker.Exit)) { a.finish = a
 // Defer calls f last, even if the sandbox never started.
 func (a *Attempt) Defer(f func()) { a.cleanups = append(a.cleanups, f) }
 
+// Holds has the functions that release what a sandbox has mounted, by the thing that each holds.
+type Holds map[any]func()
+
+// Release calls them all.
+func (h Holds) Release() {
+	for _, release := range h {
+		release()
+	}
+}
+
+// Hold is Defer for something that the sandbox mounts, and needs for as long as it is parked.
+// If that is held already, it calls release at once.
+func (a *Attempt) Hold(mounted any, release func()) {
+	if a.Holds[mounted] != nil {
+		release()
+		return
+	}
+	if a.Holds == nil {
+		a.Holds = Holds{}
+	}
+	a.Holds[mounted] = release
+}
+
 // Prepare runs the hooks. The executor must call Close whatever the outcome.
 func (a *Attempt) Prepare(ctx context.Context, hooks []Hook) error {
 	a.preparing.Store(true)
@@ -153,14 +178,15 @@ func (a *Attempt) Finish(ctx context.Context, exit *worker.Exit) {
 
 // Detach takes the deferred functions from Close, for a sandbox that outlives the attempt.
 func (a *Attempt) Detach() (cleanUp func()) {
-	heir := &Attempt{cleanups: a.cleanups}
-	a.cleanups = nil
+	heir := &Attempt{cleanups: a.cleanups, Holds: a.Holds}
+	a.cleanups, a.Holds = nil, nil
 	return heir.Close
 }
 
-// Close runs the deferred functions, newest first.
+// Close runs the deferred functions, newest first, and releases the Holds.
 func (a *Attempt) Close() {
 	for _, f := range slices.Backward(a.cleanups) {
 		f()
 	}
+	a.Holds.Release()
 }

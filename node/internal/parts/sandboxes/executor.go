@@ -16,6 +16,7 @@ import (
 	"holdfast/node/internal/framework/worker"
 	"holdfast/node/internal/storage/workdir"
 	"holdfast/node/internal/work/batch"
+	"holdfast/node/internal/work/reuse"
 	"holdfast/sandbox"
 )
 
@@ -33,15 +34,17 @@ type executor struct {
 	// features are built after the executor, which the node's worker needs first.
 	features func() *feature.Host
 	hooks    []attempt.Hook
+	parked   *reuse.Store
 }
 
 // Executor returns what starts attempts here. hooks prepare each in their order, and are given the
-// features. offered returns the node's current description.
+// features. The attempt may have a parked sandbox by then. offered returns the node's current description.
 func (s *Sandboxes) Executor(hooks []attempt.Hook, features func() *feature.Host, offered func() fsm.Node) worker.Executor {
 	// The worker stops a sixth of a lease early; half of that is left.
 	return executor{
 		runtime: s.Runtime, gvisor: s.GVisor, offer: s.cfg.Offer, checks: s.Checks, offered: offered,
-		node: s.cfg.Node, features: features, hooks: hooks, late: time.Duration(s.config().Lease) / 12,
+		node: s.cfg.Node, features: features, hooks: append([]attempt.Hook{s.parked.Hook}, hooks...), parked: &s.parked,
+		late: time.Duration(s.config().Lease) / 12,
 	}
 }
 
@@ -174,12 +177,15 @@ func (e executor) launch(ctx context.Context, a *attempt.Attempt) (worker.Sandbo
 	}
 	if !stop() { // ctx ended while it started
 		<-sb.Done()
+		if native, ok := sb.(*sandbox.Sandbox); ok {
+			native.Discard()
+		}
 		return nil, fmt.Errorf("%w; %w", ctx.Err(), worker.ErrMayHaveRun)
 	}
 	e.checks.Shown(sandboxProbes(a.Spec)...)
 	a.Started(sb)
 	finishing, abort := context.WithCancel(ctx)
-	return running{sb, cancel, a, finishing, abort}, nil
+	return running{sb, cancel, e.parked, a, finishing, abort}, nil
 }
 
 // blame tells a spec that no sandbox here would run from a host that fails.
@@ -197,6 +203,7 @@ func blame(err error) error {
 type running struct {
 	sandbox.Instance
 	cancel context.CancelFunc
+	parked *reuse.Store
 
 	attempt   *attempt.Attempt
 	finishing context.Context // for the OnFinish callbacks
@@ -220,7 +227,7 @@ var endReasons = map[sandbox.EndReason]fsm.EndReason{
 func (r running) Wait() worker.Exit {
 	defer r.cancel()
 	defer r.abort()
-	defer r.attempt.Close()
+	defer r.parked.Finish(r.attempt, r.Instance)
 	if r.attempt.FailsAtLimits() && r.attempt.Spec.Shape.RetryMemoryBytes > 0 {
 		killOnMemoryKill(r.Instance)
 	}

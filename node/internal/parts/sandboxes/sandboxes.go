@@ -20,6 +20,7 @@ import (
 	"holdfast/node/internal/lib/outcome"
 	"holdfast/node/internal/parts/config"
 	"holdfast/node/internal/parts/datadir"
+	"holdfast/node/internal/work/reuse"
 	"holdfast/sandbox"
 )
 
@@ -55,6 +56,7 @@ type Sandboxes struct {
 	cfg       Config
 	hostUsers []sandbox.User // that the sandboxes can act as
 	probes    probes
+	parked    reuse.Store
 	proved    chan struct{}
 	isolates  atomic.Bool
 }
@@ -122,6 +124,7 @@ func (s *Sandboxes) Close() error {
 	if s.Runtime == nil {
 		return nil
 	}
+	s.parked.Close()
 	s.GVisor.Close()
 	return s.Runtime.Close()
 }

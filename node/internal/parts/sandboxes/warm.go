@@ -58,6 +58,7 @@ func sandboxMetrics(rt *sandbox.Runtime) []prometheus.Collector {
 		gauge("holdfast_sandbox_warm", "Sandboxes that are ready for a task.", func(s sandbox.Stats) uint64 { return s.Ready }),
 		count("warm", func(s sandbox.Stats) uint64 { return s.Warm }),
 		count("cold", func(s sandbox.Stats) uint64 { return s.Cold }),
+		count("reused", func(s sandbox.Stats) uint64 { return s.Reused }),
 	}
 }
 

@@ -89,7 +89,7 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 	e, err := s.acquire(ctx, s.pullFor(a))
 	hide()
 	if err == nil {
-		a.Defer(func() { s.cache.release(e) })
+		a.Hold(e, func() { s.cache.release(e) })
 		err = s.checkShare(ctx, a, e)
 	}
 	if err == nil && a.Spec.Writable {

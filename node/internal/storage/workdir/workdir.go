@@ -78,7 +78,11 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 		if volume, err = newVolume(ctx, a); err != nil {
 			return err
 		}
-		a.Defer(func() { volume.Close() })
+		if closeVolume := func() { volume.Close() }; a.Spec.DiskBytes == 0 {
+			a.Hold(volume, closeVolume)
+		} else {
+			a.Defer(closeVolume) // before its space on the disk is given back
+		}
 	} else if a.Spec.DiskBytes == 0 { // watchSpace has enlarged it
 		if err = volume.Resize(Bytes(a.Spec)); err != nil {
 			return err
