@@ -19,6 +19,7 @@ import (
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/netns"
 	"holdfast/sandbox/internal/starter"
+	"holdfast/sandbox/internal/stdio"
 )
 
 const (
@@ -205,7 +206,7 @@ func (g *Guest) openStreams(out Streams) (theirs []*os.File, err error) {
 	}
 	theirs = append(theirs, stdin)
 	for i, w := range []io.Writer{out.Stdout, out.Stderr} {
-		if i == 1 && same(out.Stdout, out.Stderr) {
+		if i == 1 && stdio.Same(out.Stdout, out.Stderr) {
 			return append(theirs, theirs[1]), nil
 		}
 		ours, input, err := os.Pipe()
@@ -213,10 +214,7 @@ func (g *Guest) openStreams(out Streams) (theirs []*os.File, err error) {
 			return theirs, err
 		}
 		theirs = append(theirs, input)
-		if w == nil {
-			w = io.Discard
-		}
-		g.streams = append(g.streams, &stream{name: outputNames[i], r: ours, w: w, busy: make(chan struct{}, 1), over: make(chan struct{})})
+		g.streams = append(g.streams, stdio.NewStream(stdio.OutputNames[i], ours, w))
 	}
 	return theirs, nil
 }
@@ -226,11 +224,11 @@ func (g *Guest) openStdin() (*os.File, error) {
 		_ = g.spec.StdinFile.Fd() // puts a pipe from os.Pipe into blocking mode, as for a native sandbox
 		return linux.DuplicateFile(g.spec.StdinFile)
 	}
-	stdin, err := newStdin()
+	stdin, err := stdio.NewStdin()
 	if err != nil {
 		return nil, err
 	}
-	if err := fillStdin(stdin, g.spec.Stdin); err != nil {
+	if err := stdio.FillStdin(stdin, g.spec.Stdin); err != nil {
 		stdin.Close()
 		return nil, err
 	}
@@ -278,7 +276,7 @@ func (g *Guest) runRequest(out Streams) agent.Run {
 	if spec.Idle {
 		return run
 	}
-	run.OneOutput = same(out.Stdout, out.Stderr)
+	run.OneOutput = stdio.Same(out.Stdout, out.Stderr)
 	for _, arg := range spec.Command {
 		run.Command = append(run.Command, []byte(arg))
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/stdio"
 )
 
 // Booted is a guest that waits for its attempt. It has its files and limits, and only its agent
@@ -93,7 +94,7 @@ func (g *Guest) complete(ctx context.Context, spec Spec, out Streams) error {
 	if err != nil {
 		return err
 	}
-	if !bootsAlike(g.spec, spec) || same(out.Stdout, out.Stderr) {
+	if !bootsAlike(g.spec, spec) || stdio.Same(out.Stdout, out.Stderr) {
 		return errOtherSpec
 	}
 	if g.kernelHasExited() { // a request to its agent would only time out
@@ -137,7 +138,7 @@ func (g *Guest) adopt(spec Spec, out Streams) {
 	g.started = time.Now()
 	for i, w := range []io.Writer{out.Stdout, out.Stderr} {
 		if w != nil {
-			g.streams[i].w = w
+			g.streams[i].W = w
 		}
 	}
 }

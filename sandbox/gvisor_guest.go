@@ -17,6 +17,7 @@ import (
 	"holdfast/sandbox/internal/agent"
 	"holdfast/sandbox/internal/lateoutput"
 	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/stdio"
 )
 
 // Guest is a sandbox on gVisor. It is an Instance, an Agent and a Checkpointer, and is
@@ -50,7 +51,7 @@ type Guest struct {
 	restored  bool
 	mountsTmp bool // see Spec.SeparateTmp; a memory image decides it
 	scratch   *os.File
-	streams   []*stream
+	streams   []*stdio.Stream
 
 	busy   atomic.Bool     // the agent says that it is not alone
 	quiet  atomic.Bool     // and that the others are idle
@@ -101,7 +102,7 @@ func (g *Guest) abandon() {
 // watch lives as long as the guest and makes its result.
 func (g *Guest) watch(ctx context.Context, out Streams) {
 	for _, s := range g.streams {
-		go s.run()
+		go s.Run()
 	}
 	stopTimeLimits := enforceTimeLimits(ctx, g.spec.Limits, g.started, g.group.CPU, g.Kill)
 	var reporting sync.WaitGroup
@@ -128,7 +129,7 @@ func (g *Guest) watch(ctx context.Context, out Streams) {
 		g.markKilledWhole()
 	}
 	g.gauge.explainThrashing(&g.result, g.spec.Limits.MemoryBytes)
-	g.result.Message = join(g.result.Message, finish(g.streams))
+	g.result.Message = join(g.result.Message, stdio.Finish(g.streams))
 	g.result.Message = join(g.result.Message, keepScratch(out.Files, g.scratch))
 	g.result.NotEnforced = g.group.NotEnforced()
 	g.result.Usage = g.gauge.usage(use, 0)
@@ -233,7 +234,7 @@ func (g *Guest) dispose() {
 	g.mu.Unlock()
 	linux.CloseFiles([]*os.File{g.kernel, g.scratch, g.secrets, g.jail.mounts, g.jail.pids, g.jail.network})
 	for _, s := range g.streams {
-		s.r.Close()
+		s.Close()
 	}
 	close(g.done)
 	if group != nil && g.stuck {

@@ -14,6 +14,7 @@ import (
 	"holdfast/sandbox/cgroup"
 	"holdfast/sandbox/internal/agent"
 	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/stdio"
 )
 
 func TestGuestsResultExplainsItsEnd(t *testing.T) {
@@ -181,7 +182,7 @@ func TestOnlyDeletedFilesOnDiskCountForASave(t *testing.T) {
 	dir := diskDir(t)
 	named, errNamed := os.Create(dir + "/named")
 	deleted, errDeleted := os.Create(dir + "/deleted")
-	inMemory, errMemory := newStdin()
+	inMemory, errMemory := stdio.NewStdin()
 	mustDo(t, errNamed, errDeleted, errMemory)
 	again, err := linux.DuplicateFile(deleted)
 	defer linux.CloseFiles([]*os.File{named, deleted, inMemory, again})

@@ -139,7 +139,7 @@ func TestTraceOfASandboxWithDevices(t *testing.T) {
 	if result.Signal != "SIGUSR1" {
 		t.Errorf("it ended with %+v", result)
 	}
-	for _, want := range []FailedPath{{"/dev/accel/absent", unix.ENOENT}, {"/usr/file", unix.EROFS}} {
+	for _, want := range []FailedPath{{Path: "/dev/accel/absent", Err: unix.ENOENT}, {Path: "/usr/file", Err: unix.EROFS}} {
 		if !slices.Contains(failed, want) {
 			t.Errorf("%v is not among %v", want, failed)
 		}

@@ -16,6 +16,7 @@ import (
 	"holdfast/sandbox/internal/lateoutput"
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/stdio"
 	"holdfast/sandbox/internal/ttymodes"
 )
 
@@ -307,8 +308,8 @@ func (p *Process) Wait(stdout, stderr io.Writer) Result {
 }
 
 func (p *Process) copyOutput(w io.Writer, r *os.File) {
-	buf := copyBuffers.Get().(*[]byte)
-	defer copyBuffers.Put(buf)
+	buf := stdio.Buffers.Get().(*[]byte)
+	defer stdio.Buffers.Put(buf)
 	_, err := io.CopyBuffer(w, struct{ io.Reader }{r}, *buf)
 	open := errors.Is(err, os.ErrDeadlineExceeded)
 	for left, n := maxLeftover, 0; open && left > 0; left -= n {

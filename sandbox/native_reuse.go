@@ -10,6 +10,7 @@ import (
 	"holdfast/sandbox/cgroup"
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/stdio"
 	"holdfast/sandbox/internal/traces"
 )
 
@@ -181,7 +182,7 @@ func (s *Sandbox) handOver(c *initProcess, spec Spec, task []byte) error {
 	if s.rt.off&protocol.CtlResetFence == 0 && !c.fence.passTo(spec.Deadline, func() { s.force(c.l) }) {
 		return errUnfit
 	}
-	if err := fillStdin(c.stdin, spec.Stdin); err != nil {
+	if err := stdio.FillStdin(c.stdin, spec.Stdin); err != nil {
 		return err
 	}
 	if spec.Volume != nil {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/stdio"
 )
 
 // Runtime starts sandboxes on this machine. It is safe for concurrent use.
@@ -176,7 +177,7 @@ func (r *Runtime) Start(ctx context.Context, spec Spec, out Streams) (*Sandbox, 
 	if err != nil && r.off&protocol.CtlCheck == 0 {
 		return nil, err
 	}
-	task, err := encodeTask(spec, same(out.Stdout, out.Stderr))
+	task, err := encodeTask(spec, stdio.Same(out.Stdout, out.Stderr))
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"holdfast/sandbox/internal/fuseconn"
 	"holdfast/sandbox/internal/lateoutput"
 	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/stdio"
 )
 
 // Sandbox is one living or ended attempt. Its methods are safe for concurrent
@@ -38,7 +39,7 @@ type Sandbox struct {
 	*initProcess
 	warm    bool // the init came from the pool
 	noWarm  bool // one from the pool failed
-	streams []*stream
+	streams []*stdio.Stream
 	late    lateoutput.Watcher
 	ending  Ending
 	files   io.WriteCloser // see Streams
@@ -115,7 +116,7 @@ func (s *Sandbox) open(ctx context.Context, spec Spec, out Streams, task []byte)
 	if err := s.connect(spec); err != nil {
 		return err
 	}
-	if err := fillStdin(s.stdin, spec.Stdin); err != nil {
+	if err := stdio.FillStdin(s.stdin, spec.Stdin); err != nil {
 		return err
 	}
 	if err := s.noteGrantedFUSE(); err != nil {

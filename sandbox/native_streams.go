@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/sandbox/internal/linux"
+	"holdfast/sandbox/internal/stdio"
 )
 
 // openStreams makes the command's streams and returns its ends. An output is a
@@ -17,10 +18,10 @@ import (
 // We keep those ends too: their last close would wake us when the command ends,
 // and have us compete for the processor with the init that is to say how.
 func (c *initProcess) openStreams() (theirs []*os.File, err error) {
-	if c.stdin, err = newStdin(); err != nil {
+	if c.stdin, err = stdio.NewStdin(); err != nil {
 		return nil, err
 	}
-	for i, name := range outputNames {
+	for i, name := range stdio.OutputNames {
 		c.outputs[i], c.inputs[i], err = openOutput(name, c.who.host)
 		if err != nil {
 			return nil, err
@@ -34,17 +35,14 @@ func (c *initProcess) closeStreams() {
 }
 
 // carry returns the streams from the init's outputs to the writers.
-func (c *initProcess) carry(out Streams) (streams []*stream) {
+func (c *initProcess) carry(out Streams) (streams []*stdio.Stream) {
 	writers := [2]io.Writer{out.Stdout, out.Stderr}
 	for i, w := range writers {
-		if i == 1 && same(out.Stdout, out.Stderr) {
+		if i == 1 && stdio.Same(out.Stdout, out.Stderr) {
 			linux.CloseFiles([]*os.File{c.outputs[1], c.inputs[1]})
 			break
 		}
-		if w == nil {
-			w = io.Discard
-		}
-		streams = append(streams, &stream{name: outputNames[i], r: c.outputs[i], w: w, busy: make(chan struct{}, 1), over: make(chan struct{})})
+		streams = append(streams, stdio.NewStream(stdio.OutputNames[i], c.outputs[i], w))
 	}
 	return streams
 }

@@ -17,13 +17,14 @@ import (
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/protocol"
 	"holdfast/sandbox/internal/space"
+	"holdfast/sandbox/internal/stdio"
 )
 
 // arm starts the clocks and the goroutines of a sandbox that runs.
 func (s *Sandbox) arm(ctx context.Context) {
 	for _, st := range s.streams {
-		st.w = s.late.Count(st.w)
-		go st.run()
+		st.W = s.late.Count(st.W)
+		go st.Run()
 	}
 	s.stopTimeLimits = enforceTimeLimits(ctx, s.limits, s.started, s.group.CPU, s.Kill)
 	s.gauge = startGauge(s.group, s.lookAtScratch)
@@ -73,7 +74,7 @@ func (s *Sandbox) watch() {
 	if gone { // before the result, so that a task which follows this one does not find its segments
 		s.ipc.leave()
 	}
-	cut := finish(s.streams)
+	cut := stdio.Finish(s.streams)
 	use := s.group.Usage()
 	s.result = s.judge(last, err, why, use)
 	s.result.AddLateOutput(unfinished)

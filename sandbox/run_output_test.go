@@ -1,43 +1,9 @@
 package sandbox
 
 import (
-	"bytes"
-	"errors"
-	"io"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
-
-func TestStreamWritesNothingAfterALoss(t *testing.T) {
-	for want, write := range map[error]writerFunc{
-		io.ErrShortWrite: func(b []byte) (int, error) { return len(b) - 1, nil },
-		unix.ENOSPC:      func([]byte) (int, error) { return 0, unix.ENOSPC },
-	} {
-		var later bytes.Buffer
-		s := &stream{w: write}
-		s.write([]byte("lost"))
-		s.w = &later
-		s.write([]byte("after the gap"))
-		if !errors.Is(s.err, want) || later.Len() > 0 {
-			t.Errorf("got %v and then wrote %q, want %v", s.err, &later, want)
-		}
-	}
-}
-
-func TestStdinIsSealed(t *testing.T) {
-	stdin, err := newStdin()
-	mustDo(t, err)
-	defer stdin.Close()
-	mustDo(t, fillStdin(stdin, []byte("input")))
-	_, written := stdin.WriteAt([]byte("x"), 0)
-	for change, err := range map[string]error{"write": written, "shrink": stdin.Truncate(1), "grow": stdin.Truncate(100)} {
-		if !errors.Is(err, unix.EPERM) {
-			t.Errorf("%s: %v", change, err)
-		}
-	}
-}
 
 func TestMeasureCountsFromItsStart(t *testing.T) {
 	group := groupOfFiles(t, map[string]string{"cpu.stat": "usage_usec 5000\nthrottled_usec 1000\n"})

@@ -1,10 +1,12 @@
-package sandbox
+// Package stdio has the standard streams of a sandbox's command, on the node's side.
+package stdio
 
 import (
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,31 +22,44 @@ const (
 
 var errLate = fmt.Errorf("still open %s after the task ended: it was not fully read, or an outside process holds it", drainTime/2)
 
-var copyBuffers = sync.Pool{New: func() any { b := make([]byte, copySize); return &b }}
+// Buffers has those for copying, as *[]byte.
+var Buffers = sync.Pool{New: func() any { b := make([]byte, copySize); return &b }}
 
-// stream carries one output from the command's pipe to a writer. Whoever has put
+// Stream carries one output from the command's pipe to a writer. Whoever has put
 // a value into busy owns the pipe's content, the writer and err.
-type stream struct {
+type Stream struct {
 	name string
 	r    *os.File
-	w    io.Writer
+	W    io.Writer     // may be replaced before Run
 	busy chan struct{} // holds one
 	over chan struct{} // closed when it is nobody's any more
 	err  error         // of the writer
 }
 
-var outputNames = [2]string{"stdout", "stderr"}
+// NewStream returns a stream from a non-blocking pipe. A nil writer discards.
+func NewStream(name string, r *os.File, w io.Writer) *Stream {
+	if w == nil {
+		w = io.Discard
+	}
+	return &Stream{name: name, r: r, W: w, busy: make(chan struct{}, 1), over: make(chan struct{})}
+}
 
-// same says whether both outputs go to one writer: then one pipe keeps their
+// Close closes the pipe's end, which ends Run.
+func (s *Stream) Close() { s.r.Close() }
+
+// OutputNames are in the order of their descriptors.
+var OutputNames = [2]string{"stdout", "stderr"}
+
+// Same says whether both outputs go to one writer: then one pipe keeps their
 // order, and one goroutine writes.
-func same(a, b io.Writer) (equal bool) {
+func Same(a, b io.Writer) (equal bool) {
 	defer func() { _ = recover() }() // comparing uncomparable types panics
 	return a != nil && a == b
 }
 
-// run copies until finish has been there and the pipe's end is closed. After the writer failed it goes on
+// Run copies until Finish has been there and the pipe's end is closed. After the writer failed it goes on
 // reading, so that the command does not hang on a full pipe.
-func (s *stream) run() {
+func (s *Stream) Run() {
 	rc, err := s.r.SyscallConn()
 	for err == nil {
 		var buf *[]byte
@@ -56,17 +71,17 @@ func (s *stream) run() {
 			case <-s.over:
 				return false // the close is on its way
 			}
-			buf = copyBuffers.Get().(*[]byte)
+			buf = Buffers.Get().(*[]byte)
 			if n = readSome(fd, *buf); n > 0 {
 				return true
 			}
-			copyBuffers.Put(buf)
+			Buffers.Put(buf)
 			<-s.busy
 			return false
 		})
 		if err == nil {
 			s.write((*buf)[:n])
-			copyBuffers.Put(buf)
+			Buffers.Put(buf)
 			<-s.busy
 		}
 	}
@@ -83,11 +98,11 @@ func readSome(fd uintptr, buf []byte) int {
 }
 
 // write passes on what was read, unless the writer has failed.
-func (s *stream) write(b []byte) {
+func (s *Stream) write(b []byte) {
 	if s.err != nil {
 		return
 	}
-	if n, err := s.w.Write(b); err != nil {
+	if n, err := s.W.Write(b); err != nil {
 		s.err = err
 	} else if n < len(b) {
 		s.err = io.ErrShortWrite
@@ -101,13 +116,13 @@ const fullPipe = 1 << 20
 // drain takes what is left in the pipe when its writers are gone. Where the
 // command passed its end to a process outside, through a socket in a granted
 // folder, it may never run dry.
-func (s *stream) drain() {
+func (s *Stream) drain() {
 	rc, err := s.r.SyscallConn()
 	if err != nil {
 		return
 	}
-	buf := copyBuffers.Get().(*[]byte)
-	defer copyBuffers.Put(buf)
+	buf := Buffers.Get().(*[]byte)
+	defer Buffers.Put(buf)
 	taken := 0
 	for begun := time.Now(); taken < fullPipe || time.Since(begun) < drainTime/2; {
 		n := 0
@@ -123,22 +138,23 @@ func (s *stream) drain() {
 	}
 }
 
-// finish takes the rest of the streams after the attempt is over. Their
+// Finish takes the rest of the streams after the attempt is over. Their
 // goroutines, which would have to be woken for it, are not asked.
-func finish(streams []*stream) (message string) {
+func Finish(streams []*Stream) (message string) {
+	var cuts []string
 	limit := time.NewTimer(drainTime)
 	defer limit.Stop()
 	late := false
 	for _, s := range streams {
 		cut := s.finish(limit.C, &late)
 		if cut != "" {
-			message = join(message, fmt.Sprintf("%s was cut off: %s", s.name, cut))
+			cuts = append(cuts, fmt.Sprintf("%s was cut off: %s", s.name, cut))
 		}
 	}
-	return message
+	return strings.Join(cuts, "; ")
 }
 
-func (s *stream) finish(limit <-chan time.Time, late *bool) (cut string) {
+func (s *Stream) finish(limit <-chan time.Time, late *bool) (cut string) {
 	defer close(s.over)
 	mine := false // and for ever: nobody else reads any more
 	select {
@@ -169,9 +185,9 @@ func (s *stream) finish(limit <-chan time.Time, late *bool) (cut string) {
 	return ""
 }
 
-// newStdin makes a file in memory for the input: no goroutine has to feed it,
+// NewStdin makes a file in memory for the input: no goroutine has to feed it,
 // and it ends where it ends.
-func newStdin() (*os.File, error) {
+func NewStdin() (*os.File, error) {
 	fd, err := unix.MemfdCreate("stdin", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING|unix.MFD_NOEXEC_SEAL)
 	if errors.Is(err, unix.EINVAL) { // before Linux 6.3
 		fd, err = unix.MemfdCreate("stdin", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
@@ -182,9 +198,9 @@ func newStdin() (*os.File, error) {
 	return os.NewFile(uintptr(fd), "stdin"), nil
 }
 
-// fillStdin writes the input, past the position that the command shares, and
+// FillStdin writes the input, past the position that the command shares, and
 // seals it.
-func fillStdin(stdin *os.File, input []byte) error {
+func FillStdin(stdin *os.File, input []byte) error {
 	var err error
 	if len(input) > 0 {
 		_, err = stdin.WriteAt(input, 0)
