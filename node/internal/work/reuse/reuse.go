@@ -38,8 +38,9 @@ type array struct {
 func arrayOf(a *attempt.Attempt) (array, bool) {
 	spec := a.Spec
 	inArray := spec.Element != nil && spec.Element.ArraySize > 1
+	chosen := spec.Shape.BatchSize > 0 || spec.Shape.Unbatched // by --batch
 	key := array{spec.Shape.Namespace, a.Owner, spec.Shape.Step, spec.Shape.MemoryBytes}
-	return key, inArray && spec.Shape.BatchSize == 0 && spec.Runtime == "" && a.Owner != ""
+	return key, inArray && !chosen && spec.Runtime == "" && a.Owner != ""
 }
 
 // parked is a sandbox that waits, with what it has mounted.

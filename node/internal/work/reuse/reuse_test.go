@@ -93,7 +93,8 @@ func TestSandboxGoesOnlyToItsArray(t *testing.T) {
 		"another job":       func(a *attempt.Attempt) { a.Spec.Shape.Step.Job++ },
 		"another step":      func(a *attempt.Attempt) { a.Spec.Shape.Step.Step++ },
 		"a lone task":       func(a *attempt.Attempt) { a.Spec.Element = nil },
-		"a batch":           func(a *attempt.Attempt) { a.Spec.Shape.BatchSize = 1 },
+		"a batch":           func(a *attempt.Attempt) { a.Spec.Shape.BatchSize = 2 },
+		"--batch 1":         func(a *attempt.Attempt) { a.Spec.Shape.Unbatched = true },
 		"a task on gVisor":  func(a *attempt.Attempt) { a.Spec.Runtime = fsm.RuntimeGVisor },
 	} {
 		h.settle()
