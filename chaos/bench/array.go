@@ -19,7 +19,7 @@ var daskPeer string
 // arrayRunner runs "/bin/echo x" a number of times, and collects the output.
 type arrayRunner struct {
 	id, what string
-	target   float64 // of its ratio to xargs; 0 for a peer
+	target   float64 // of its ratio to Dask, or 0
 	run      runFunc
 }
 
@@ -27,8 +27,10 @@ type runFunc func(ctx context.Context, tasks int) (time.Duration, error)
 
 func runArray(ctx context.Context, b *bench) error {
 	runners := []arrayRunner{
-		{"array", "run --array on three nodes", 0.35, b.holdfastArray(1)},
-		{"array-batch", "the same with --batch 50", 0.8, b.holdfastArray(50)},
+		{"array-one", "run --array on one node", 2, b.holdfastArray(1, 0)},
+		{"array", "run --array on three nodes", 1.7, b.holdfastArray(3, 0)},
+		{"array-unbatched", "the same with --batch 1", 0, b.holdfastArray(3, 1)},
+		{"array-batch", "the same with --batch 50", 0, b.holdfastArray(3, 50)},
 		{"parallel", "GNU parallel -j4", 0, gnuParallel},
 		{"dask", "Dask with three workers", 0, dask(1)},
 		{"dask-batch", "Dask with 50 commands in a task", 0, dask(50)},
@@ -36,8 +38,7 @@ func runArray(ctx context.Context, b *bench) error {
 	for _, r := range runners {
 		ratio := figures.Figure{ID: r.id + "/xargs-echo", What: r.what + ", beside xargs -P4", Unit: "x", Stat: figures.Median}
 		if r.target > 0 {
-			ratio.Bound = figures.AtLeast
-			ratio.Target = r.target
+			b.set.Define(figures.Figure{ID: r.id + "/dask", What: r.what + ", beside Dask", Unit: "x", Stat: figures.Median, Bound: figures.AtLeast, Target: r.target})
 		}
 		b.set.Define(ratio, figures.Figure{ID: r.id, What: "- " + r.what, Unit: "/s", Stat: figures.Median})
 	}
@@ -62,6 +63,11 @@ func runArray(ctx context.Context, b *bench) error {
 			got[r.id+"/xargs-echo"] = bare.Seconds() / took.Seconds()
 			got["xargs-echo"] += float64(tasks) / bare.Seconds() / float64(len(runners))
 		}
+		for _, r := range runners {
+			if r.target > 0 {
+				got[r.id+"/dask"] = got[r.id+"/xargs-echo"] / got["dask/xargs-echo"]
+			}
+		}
 		b.say("round %d: %s", round+1, compact(got))
 		for id, v := range got {
 			if err := b.set.Add(id, v); err != nil {
@@ -83,9 +89,10 @@ func timeEchoes(ctx context.Context, tasks int, name string, args ...string) (ti
 	return took, err
 }
 
-func (b *bench) holdfastArray(batch int) runFunc {
+// holdfastArray leaves batches to the cluster if batch is 0.
+func (b *bench) holdfastArray(nodes, batch int) runFunc {
 	return func(ctx context.Context, tasks int) (_ time.Duration, err error) {
-		c, err := b.start(ctx, true, nil)
+		c, err := b.start(ctx, true, func(o *cluster.Options) { o.Nodes = nodes })
 		if err != nil {
 			return 0, err
 		}

@@ -108,7 +108,7 @@ func runReleasedArray(ctx context.Context, b *bench) error {
 			seconds := map[string]float64{}
 			for _, binary := range builds {
 				b.binary = binary
-				took, err := b.holdfastArray(batch)(ctx, tasks)
+				took, err := b.holdfastArray(3, batch)(ctx, tasks)
 				if err != nil {
 					return fmt.Errorf("%s: %w", binary, err)
 				}

@@ -131,7 +131,7 @@ func (b *bench) startHoldfastScheduler(ctx context.Context, slots int) (schedule
 func (h holdfastScheduler) echo(ctx context.Context, tasks int) error {
 	c := h.cluster
 	if tasks > 1 {
-		_, err := h.echoArray(ctx, c, tasks, 1)
+		_, err := h.echoArray(ctx, c, tasks, 0)
 		return err
 	}
 	_, err := timeEchoes(ctx, 1, "env", "HOLDFAST_TOKEN="+c.AdminToken, h.binary, "run", "--addr", c.Nodes[0].Addr, "--ca-pin", c.CAPin, "--", "/bin/echo", "x")

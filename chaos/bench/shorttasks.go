@@ -113,11 +113,11 @@ func (b *bench) costsOnOneNode(ctx context.Context, got costs) (err error) {
 	if b.quick {
 		tasks = 60
 	}
-	if _, err := b.echoArray(ctx, c, 20, 1); err != nil { // the first sandboxes warm the host
+	if _, err := b.echoArray(ctx, c, 20, 0); err != nil { // the first sandboxes warm the host
 		return err
 	}
 	cpu, wall, err := machineCost(func() error {
-		_, err := b.echoArray(ctx, c, tasks, 1)
+		_, err := b.echoArray(ctx, c, tasks, 0)
 		return err
 	})
 	if err != nil {

@@ -41,8 +41,8 @@ type scriptRatio struct {
 }
 
 var smallFilesRatios = []scriptRatio{
-	{figures.Figure{ID: "files", What: "rate of tasks with an image, an input and an output, beside xargs -P4", Bound: figures.AtLeast, Target: 0.3}, copyLocally, fmt.Sprintf(copyInTasks, "")},
-	{figures.Figure{ID: "files-batch", What: "the same with --batch 50", Bound: figures.AtLeast, Target: 0.45}, copyLocally, fmt.Sprintf(copyInTasks, "--batch 50")},
+	{figures.Figure{ID: "files", What: "rate of tasks with an image, an input and an output, beside xargs -P4", Bound: figures.AtLeast, Target: 0.5}, copyLocally, fmt.Sprintf(copyInTasks, "")},
+	{figures.Figure{ID: "files-batch", What: "the same with --batch 50"}, copyLocally, fmt.Sprintf(copyInTasks, "--batch 50")},
 }
 
 var workRatios = []scriptRatio{
