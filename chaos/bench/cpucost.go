@@ -246,9 +246,9 @@ func curl(ctx context.Context, args ...string) error {
 	return err
 }
 
-// forward serves the file from /tmp, which no save reads.
+// forward serves the file from /dev/shm, which no save reads.
 func (t *cpuCostBench) forward(ctx context.Context, role string) (_ cpuTime, err error) {
-	const name = "web"
+	const name, dir = "web", "/dev/shm"
 	spec := &client.TaskSpec{
 		Constraints: []client.Constraint{{Key: "role", Op: "in", Values: []string{role}}},
 		Resources:   client.Resources{CPUMillis: 1000, MemoryBytes: 1 << 30},
@@ -257,11 +257,11 @@ func (t *cpuCostBench) forward(ctx context.Context, role string) (_ cpuTime, err
 		return cpuTime{}, err
 	}
 	defer func() { err = errors.Join(err, t.client.DeleteWorkspace(ctx, name)) }()
-	prepare := fmt.Sprintf(`cd /tmp; `+randomBytes+` >file; echo "$0" >nginx.conf`, t.bytes)
-	if err := t.exec(ctx, name, "sh", "-ec", prepare, nginxConfig("/tmp", "listen 127.0.0.1:"+workspacePort+";")); err != nil {
+	prepare := fmt.Sprintf(`cd %s; `+randomBytes+` >file; echo "$0" >nginx.conf`, dir, t.bytes)
+	if err := t.exec(ctx, name, "sh", "-ec", prepare, nginxConfig(dir, "listen 127.0.0.1:"+workspacePort+";")); err != nil {
 		return cpuTime{}, err
 	}
-	if _, err := t.client.StartProcess(ctx, name, client.ProcessRequest{Command: nginxCommand("/tmp")}); err != nil {
+	if _, err := t.client.StartProcess(ctx, name, client.ProcessRequest{Command: nginxCommand(dir)}); err != nil {
 		return cpuTime{}, err
 	}
 	forwarder, err := proc.Start(t.command(ctx, "workspace", "forward", name, workspacePort))
