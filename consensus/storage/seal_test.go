@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"testing/iotest"
@@ -262,4 +263,54 @@ func FuzzSealedStream(f *testing.F) {
 		}
 		_, _ = NewSealFollower(bytes.NewReader(b), fixedKey().Subkey(LabelOutputs), "t").ReadAt(make([]byte, 10), 20)
 	})
+}
+
+func TestSealedFormDoesNotDependOnTheSizeOfWrites(t *testing.T) {
+	data := testState(3*ChunkSize + 7)
+	want := sealAll(t, data)
+	for _, size := range []int{1000, ChunkSize - 1, ChunkSize, ChunkSize + 1, 2 * ChunkSize} {
+		var sealed bytes.Buffer
+		w, err := newSealWriter(&sealed, fixedKey().Subkey(LabelOutputs), "t", &countingRand{})
+		must(t, err)
+		for piece := range slices.Chunk(data, size) {
+			_, err := w.Write(piece)
+			must(t, err)
+		}
+		must(t, w.Close())
+		if !bytes.Equal(sealed.Bytes(), want) {
+			t.Errorf("writes of %d bytes give another stream", size)
+		}
+	}
+	if !bytes.Equal(data, testState(len(data))) {
+		t.Error("the caller's bytes were changed")
+	}
+}
+
+func TestReadsOfAnySizeGetOnlyAuthenticChunks(t *testing.T) {
+	data := testState(2*ChunkSize + 7)
+	sealed := sealAll(t, data)
+	flipped := bytes.Clone(sealed)
+	flipped[len(flipped)-ChunkSize/2] ^= 1
+	for name, c := range map[string]struct {
+		sealed []byte
+		bytes  int
+		end    error
+	}{
+		"intact":                 {sealed, len(data), io.EOF},
+		"a damaged second chunk": {flipped, ChunkSize, ErrDamaged},
+		"data behind the last":   {append(bytes.Clone(sealed), 1), 2 * ChunkSize, ErrDamaged},
+	} {
+		for _, size := range []int{5, ChunkSize - 1, ChunkSize, 4 * ChunkSize} {
+			r, err := NewSealReader(bytes.NewReader(c.sealed), fixedKey().Subkey(LabelOutputs), "t")
+			must(t, err)
+			var got []byte
+			for buf, n := make([]byte, size), 0; err == nil; {
+				n, err = r.Read(buf)
+				got = append(got, buf[:n]...)
+			}
+			if !errors.Is(err, c.end) || !bytes.Equal(got, data[:c.bytes]) {
+				t.Errorf("%s, reads of %d bytes: got %d bytes and %v", name, size, len(got), err)
+			}
+		}
+	}
 }

@@ -39,11 +39,11 @@ func parseHead(b []byte) (n int, last bool, err error) {
 	return int(h), last, nil
 }
 
-// openChunk decrypts in place.
-func (s sealer) openChunk(chunk uint64, last bool, head, sealed []byte, offset int64) ([]byte, error) {
+// openChunk decrypts into the start of dst, which may be sealed itself.
+func (s sealer) openChunk(dst []byte, chunk uint64, last bool, head, sealed []byte, offset int64) ([]byte, error) {
 	nonce := s.nonce(chunk, last)
 	ad := chunkAD(head, offset)
-	p, err := s.aead.Open(sealed[:0], nonce[:], sealed, ad[:])
+	p, err := s.aead.Open(dst[:0], nonce[:], sealed, ad[:])
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrDamaged, err)
 	}
@@ -93,45 +93,57 @@ func (r *SealReader) Read(p []byte) (int, error) {
 		if len(p) == 0 {
 			return 0, nil
 		}
-		r.next()
+		if n := r.next(p); n > 0 {
+			return n, nil
+		}
 	}
 	n := copy(p, r.plain)
 	r.plain = r.plain[n:]
 	return n, nil
 }
 
-// next reads one chunk into plain, or sets err (io.EOF with the last one).
-func (r *SealReader) next() {
+// next reads one chunk, or sets err (io.EOF with the last one). If the chunk fits, next decrypts it
+// straight into p and returns its length. Otherwise it leaves the chunk in plain.
+func (r *SealReader) next(p []byte) int {
 	if _, err := io.ReadFull(r.r, r.buf[:chunkHead]); err != nil {
 		r.err = readErr(r.pos, err)
-		return
+		return 0
 	}
 	n, last, err := parseHead(r.buf)
 	if err != nil {
 		r.err = &StreamError{r.pos, err}
-		return
+		return 0
 	}
 	body := r.buf[chunkHead : chunkHead+n+tagSize]
 	if _, err := io.ReadFull(r.r, body); err != nil {
 		r.err = readErr(r.pos, err)
-		return
+		return 0
 	}
-	plain, err := r.s.openChunk(r.chunk, last, r.buf, body, r.offset)
+	dst, fits := body, n <= len(p)
+	if fits {
+		dst = p
+	}
+	plain, err := r.s.openChunk(dst, r.chunk, last, r.buf, body, r.offset)
 	if err != nil {
 		r.err = &StreamError{r.pos, err}
-		return
+		return 0
 	}
 	r.pos += int64(chunkHead + n + tagSize)
 	r.offset += int64(n)
 	r.chunk++
-	r.plain = plain
 	if last {
 		r.err = io.EOF
 		var b [1]byte
 		if k, _ := io.ReadFull(r.r, b[:]); k != 0 {
-			r.plain, r.err = nil, &StreamError{r.pos, fmt.Errorf("%w: data behind the last chunk", ErrDamaged)}
+			r.err = &StreamError{r.pos, fmt.Errorf("%w: data behind the last chunk", ErrDamaged)}
+			return 0
 		}
 	}
+	if fits {
+		return n
+	}
+	r.plain = plain
+	return 0
 }
 
 // SealFollower reads a stream at any plaintext offset, also while a SealWriter
@@ -251,7 +263,7 @@ func (f *SealFollower) load(c chunkPos, n int, last bool) error {
 	if err := f.full(body, c.pos+chunkHead); err != nil {
 		return err
 	}
-	plain, err := f.s.openChunk(c.chunk, last, f.buf, body, c.offset)
+	plain, err := f.s.openChunk(body, c.chunk, last, f.buf, body, c.offset)
 	if err != nil {
 		f.marks = f.marks[:1] // a lying head may have led here
 		return &StreamError{c.pos, err}

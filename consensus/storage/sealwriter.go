@@ -58,10 +58,17 @@ func (w *SealWriter) Write(p []byte) (int, error) {
 			return done, w.err
 		}
 		w.grow(min(w.n+len(p), ChunkSize))
+		if w.n == 0 && len(p) >= ChunkSize { // a whole chunk needs no copy
+			if err := w.seal(p[:ChunkSize], false); err != nil {
+				return done, err
+			}
+			p, done = p[ChunkSize:], done+ChunkSize
+			continue
+		}
 		k := copy(w.buf[chunkHead+w.n:len(w.buf)-tagSize], p)
 		w.n, p, done = w.n+k, p[k:], done+k
 		if w.n == ChunkSize {
-			if err := w.seal(false); err != nil {
+			if err := w.seal(w.buffered(), false); err != nil {
 				return done, err
 			}
 		}
@@ -88,7 +95,7 @@ func (w *SealWriter) Flush() error {
 	if w.err != nil || w.n == 0 {
 		return w.err
 	}
-	return w.seal(false)
+	return w.seal(w.buffered(), false)
 }
 
 // Flushed returns how many plaintext bytes readers can see.
@@ -103,28 +110,31 @@ func (w *SealWriter) Close() error {
 	if w.err != nil {
 		return w.err
 	}
-	if err := w.seal(true); err != nil {
+	if err := w.seal(w.buffered(), true); err != nil {
 		return err
 	}
 	w.err, w.buf = errSealClosed, nil
 	return nil
 }
 
-func (w *SealWriter) seal(last bool) error {
-	head := uint32(w.n)
+func (w *SealWriter) buffered() []byte { return w.buf[chunkHead : chunkHead+w.n] }
+
+// seal writes one chunk, and leaves nothing buffered.
+func (w *SealWriter) seal(plain []byte, last bool) error {
+	head := uint32(len(plain))
 	if last {
 		head |= lastChunk
 	}
 	binary.BigEndian.PutUint32(w.buf, head)
 	nonce := w.s.nonce(w.chunk, last)
 	ad := chunkAD(w.buf, w.flushed)
-	out := w.s.aead.Seal(w.buf[:chunkHead], nonce[:], w.buf[chunkHead:chunkHead+w.n], ad[:])
+	out := w.s.aead.Seal(w.buf[:chunkHead], nonce[:], plain, ad[:])
 	if _, err := w.w.Write(out); err != nil {
 		w.err = err
 		return err
 	}
 	w.chunk++
-	w.flushed += int64(w.n)
+	w.flushed += int64(len(plain))
 	w.n = 0
 	return nil
 }
