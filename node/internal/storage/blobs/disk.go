@@ -1,7 +1,6 @@
 package blobs
 
 import (
-	"bytes"
 	"errors"
 	"io"
 	"io/fs"
@@ -12,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"holdfast/client/blob"
 )
 
 // directory holds objects as files. It is created by the first write.
@@ -38,7 +39,7 @@ func (d directory) create() error {
 }
 
 // write stores an object. The caller has asked the disk budget, and syncs the directory.
-func (d directory) write(object string, content io.Reader, size int64, durable bool) error {
+func (d directory) write(object string, content blob.Source, durable bool) error {
 	f, err := os.CreateTemp(string(d), "tmp-")
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := d.create(); err != nil {
@@ -49,7 +50,7 @@ func (d directory) write(object string, content io.Reader, size int64, durable b
 	if err != nil {
 		return err
 	}
-	if _, err = io.CopyN(f, content, size); err == nil && durable {
+	if err = content(f); err == nil && durable {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
@@ -63,14 +64,37 @@ func (d directory) write(object string, content io.Reader, size int64, durable b
 
 // keep makes an object durable on this server.
 func (s *Store) keep(object string, sealed []byte) error {
-	return s.keepFrom(object, bytes.NewReader(sealed), int64(len(sealed)))
+	return s.keepFrom(object, inPieces(sealed), int64(len(sealed)))
 }
 
-func (s *Store) keepFrom(object string, sealed io.Reader, size int64) error {
+// pieceBytes is written to a file at a time. Smaller writes cost more system calls. Larger ones make
+// the page cache take huge pages, which a virtual machine has often returned to its host.
+const pieceBytes = 256 << 10
+
+func writeInPieces(w io.Writer, data []byte) (written int, _ error) {
+	for piece := range slices.Chunk(data, pieceBytes) {
+		n, err := w.Write(piece)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+// inPieces is blob.Bytes without a copy.
+func inPieces(data []byte) blob.Source {
+	return func(w io.Writer) error {
+		_, err := writeInPieces(w, data)
+		return err
+	}
+}
+
+func (s *Store) keepFrom(object string, sealed blob.Source, size int64) error {
 	if err := s.host.Disk.Ensure(size); err != nil {
 		return err
 	}
-	if err := s.objects.write(object, sealed, size, true); err != nil {
+	if err := s.objects.write(object, sealed, true); err != nil {
 		return err
 	}
 	return s.objectsSync.do(func() error { return syncDir(string(s.objects)) })
@@ -117,7 +141,7 @@ func (c *cache) used(object string, now time.Time) { _ = os.Chtimes(c.path(objec
 
 // add caches an object, and keeps the cache within limit.
 func (c *cache) add(object string, data []byte, limit int64) {
-	if int64(len(data)) > limit || c.write(object, bytes.NewReader(data), int64(len(data)), false) != nil {
+	if int64(len(data)) > limit || c.write(object, inPieces(data), false) != nil {
 		return
 	}
 	c.mu.Lock()

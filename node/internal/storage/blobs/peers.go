@@ -1,7 +1,6 @@
 package blobs
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -61,7 +60,11 @@ func (s *Store) receiveObject(ctx context.Context, _ string, body []byte, stream
 	arrived, _ := s.copying.tryBegin(req.Object)
 	defer arrived()
 	content := io.LimitReader(stall.Reader(ctx, stream), req.Size)
-	err := s.diskError(s.keepFrom(req.Object, content, req.Size))
+	receive := func(file io.Writer) error {
+		_, err := io.CopyN(file, content, req.Size)
+		return err
+	}
+	err := s.diskError(s.keepFrom(req.Object, receive, req.Size))
 	_, _ = io.Copy(io.Discard, content) // the sender reads a refusal only after its last byte
 	failure, ok := errors.AsType[*rpc.Error](err)
 	if err != nil && !ok {
@@ -74,7 +77,11 @@ func (s *Store) receiveObject(ctx context.Context, _ string, body []byte, stream
 func (s *Store) sendObject(ctx context.Context, node, object string, sealed []byte) error {
 	size := int64(len(sealed))
 	if node == s.host.NodeID {
-		return s.diskError(s.keepFrom(object, stall.Reader(ctx, bytes.NewReader(sealed)), size))
+		write := func(file io.Writer) error {
+			_, err := stall.Writer(ctx, file).Write(sealed)
+			return err
+		}
+		return s.diskError(s.keepFrom(object, write, size))
 	}
 	stream, err := s.host.Bulk.Stream(ctx, node, methodWrite, peerRequest{Object: object, Size: size})
 	if err != nil {

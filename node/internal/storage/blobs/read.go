@@ -108,8 +108,8 @@ func (r *reader) Read(p []byte) (int, error) {
 // WriteTo saves io.Copy a buffer.
 func (r *reader) WriteTo(w io.Writer) (total int64, _ error) {
 	for {
-		n, err := bytes.NewReader(r.rest).WriteTo(w)
-		if total, r.rest = total+n, r.rest[n:]; err != nil || len(r.parts) == 0 {
+		n, err := writeInPieces(w, r.rest)
+		if total, r.rest = total+int64(n), r.rest[n:]; err != nil || len(r.parts) == 0 {
 			return total, err
 		}
 		if err := r.next(); err != nil {
