@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"holdfast/node/internal/lib/bufpool"
 )
 
 // MaxFrameBytes bounds a frame: eight times the largest raft entry, so that a
@@ -40,10 +42,12 @@ func must[T any](v T, err error) T {
 // Encode gives v's CBOR as rpc puts it on the wire.
 func Encode(v any) ([]byte, error) { return encMode.Marshal(v) }
 
-// encodeLarge is Encode without its second copy of the result.
-func encodeLarge(v any) ([]byte, error) {
-	var encoded bytes.Buffer
-	err := encMode.MarshalToBuffer(v, &encoded)
+// encodeLarge is Encode with a single copy, into a buffer from bufpool. The result is
+// expected to hold content of the given size, which may come from a peer.
+func encodeLarge(v any, contentBytes int64) ([]byte, error) {
+	const overheadBytes = 256
+	encoded := bytes.NewBuffer(bufpool.Get(int(min(max(contentBytes, 0), MaxFrameBytes-overheadBytes)) + overheadBytes))
+	err := encMode.MarshalToBuffer(v, encoded)
 	return encoded.Bytes(), err
 }
 

@@ -47,6 +47,9 @@ type reply struct {
 // Unary answers one call of the authenticated node peer.
 type Unary func(ctx context.Context, peer string, body []byte) (any, error)
 
+// Recycler is a response of a Unary that gives its buffers back once it has been encoded.
+type Recycler interface{ Recycle() }
+
 // Streaming owns the stream after the opener was told that it is accepted.
 // The stream is closed when it returns.
 type Streaming func(ctx context.Context, peer string, body []byte, s net.Conn)
@@ -138,14 +141,15 @@ func (s *Server) ServeStreamIf(ctx context.Context, peer string, stream net.Conn
 	if h.Load != nil {
 		err = s.serveTransfer(ctx, peer, handle, h, stream)
 	} else {
-		err = WriteFrame(stream, s.answer(ctx, peer, handle, h.Body))
+		err = WriteFrame(stream, s.answer(ctx, peer, handle, h.Body, 0))
 	}
 	if err != nil {
 		s.logger.Debug("answer not sent", "peer", peer, "method", h.Method, "error", err)
 	}
 }
 
-func (s *Server) answer(ctx context.Context, peer string, handle Unary, body []byte) reply {
+// answer calls a handler. responseBytes is the expected size of its response, or 0.
+func (s *Server) answer(ctx context.Context, peer string, handle Unary, body []byte, responseBytes int64) reply {
 	v, err := handle(ctx, peer, body)
 	if err != nil {
 		var e *Error
@@ -154,7 +158,10 @@ func (s *Server) answer(ctx context.Context, peer string, handle Unary, body []b
 		}
 		return reply{Err: e}
 	}
-	b, err := encodeLarge(v)
+	if response, ok := v.(Recycler); ok {
+		defer response.Recycle()
+	}
+	b, err := encodeLarge(v, responseBytes)
 	if err != nil {
 		return reply{Err: &Error{Code: CodeInternal, Message: fmt.Sprintf("encode answer: %v", err)}}
 	}

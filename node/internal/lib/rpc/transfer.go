@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/client/stall"
+	"holdfast/node/internal/lib/bufpool"
 )
 
 // A transfer is a call of a unary method that may be large, or wait long for its turn.
@@ -61,13 +63,18 @@ type Transfer struct {
 // Transfer is Call for a request or response that may be large. It reports its
 // progress to the watchdogs of ctx; see package stall.
 func (c *Client) Transfer(ctx context.Context, node string, t Transfer) error {
-	request, err := encodeLarge(t.Request)
+	request, err := encodeLarge(t.Request, t.Load.Bytes)
 	if err != nil {
 		return fmt.Errorf("rpc: encode %T: %w", t.Request, err)
 	}
-	first := hello{Method: t.Method, Load: &t.Load, Body: request}
+	first := hello{Method: t.Method, Load: &t.Load}
 	if len(request) > inlineBytes {
-		first = hello{Method: t.Method, Load: &t.Load, BodyBytes: uint32(len(request))}
+		first.BodyBytes = uint32(len(request))
+		defer bufpool.Put(request)
+	} else {
+		first.Body = bytes.Clone(request)
+		bufpool.Put(request) // the response may need it
+		request = first.Body
 	}
 	r, err := c.exchange(ctx, node, first, request, t.Moved)
 	if err == nil && r.Err != nil {
@@ -120,11 +127,12 @@ func converse(in io.Reader, out io.Writer, h hello, request []byte) (r reply, er
 	return r, err
 }
 
+// readBody returns a buffer from bufpool. Only who decodes it knows whether it can be put back.
 func readBody(in io.Reader, size uint32) ([]byte, error) {
 	if size > MaxFrameBytes {
 		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrFrameTooLarge, size, MaxFrameBytes)
 	}
-	body := make([]byte, size)
+	body := bufpool.Get(int(size))[:size]
 	_, err := io.ReadFull(in, body)
 	return body, err
 }
@@ -148,8 +156,9 @@ func (s *Server) serveTransfer(ctx context.Context, peer string, handle Unary, h
 		}
 		defer release()
 	}
-	request := []byte(h.Body)
+	request, responseBytes := []byte(h.Body), h.Load.Bytes
 	if h.BodyBytes > 0 {
+		responseBytes = 0
 		err := WriteFrame(stream, reply{Step: stepSend})
 		if err == nil {
 			request, err = readBody(stall.Reader(ctx, counted), h.BodyBytes)
@@ -158,7 +167,8 @@ func (s *Server) serveTransfer(ctx context.Context, peer string, handle Unary, h
 			return err
 		}
 	}
-	r := s.answer(ctx, peer, handle, request)
+	r := s.answer(ctx, peer, handle, request, responseBytes)
+	defer bufpool.Put(r.Body)
 
 	stopReporting()
 	if err := WriteFrame(stream, reply{Step: stepResponse, Err: r.Err, BodyBytes: uint32(len(r.Body))}); err != nil {

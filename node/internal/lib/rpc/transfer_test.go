@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math"
 	"net"
 	"testing"
 	"testing/synctest"
@@ -109,4 +110,25 @@ func TestLargeCallOfAReleasedNodeMayBeSlow(t *testing.T) {
 			t.Errorf("got %d bytes, %v", len(got), err)
 		}
 	})
+}
+
+// overwritten is a response whose buffer gets another use at once.
+type overwritten []byte
+
+func (b overwritten) Recycle() { clear(b) }
+
+func TestResponseIsRecycledOnceEncodedWhateverLoadWasAnnounced(t *testing.T) {
+	for _, announced := range []int64{math.MinInt64, 0, 100, int64(len(megabyte)), math.MaxInt64} {
+		synctest.Test(t, func(t *testing.T) {
+			response := overwritten(bytes.Clone(megabyte))
+			s := NewServer(hclog.NewNullLogger())
+			s.Handle("get", func(context.Context, string, []byte) (any, error) { return response, nil })
+			c := overSlowLink(func(conn net.Conn) { s.ServeStream(t.Context(), "peer", conn) })
+			var got []byte
+			err := c.Transfer(t.Context(), "n", Transfer{Method: "get", Load: Load{Bytes: announced}, Response: &got})
+			if err != nil || !bytes.Equal(got, megabyte) || response[0] != 0 {
+				t.Errorf("a load of %d: got %d bytes, %v; recycled: %t", announced, len(got), err, response[0] == 0)
+			}
+		})
+	}
 }
