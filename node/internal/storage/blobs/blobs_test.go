@@ -20,9 +20,8 @@ func TestGoldenObject(t *testing.T) {
 	if got, err := part.open(nil, bytes.NewReader(sealed)); err != nil || !bytes.Equal(got, want) {
 		t.Fatalf("opened %d bytes: %v", len(got), err)
 	}
-	var fresh bytes.Buffer
-	if err := part.seal(&fresh, want); err != nil || fresh.Len() > len(want)/10 {
-		t.Errorf("not compressed: %d bytes, %v", fresh.Len(), err)
+	if fresh, err := part.seal(want); err != nil || len(fresh) > len(want)/10 {
+		t.Errorf("not compressed: %d bytes, %v", len(fresh), err)
 	}
 	for i := range sealed {
 		sealed[i] ^= 1

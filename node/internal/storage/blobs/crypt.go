@@ -10,13 +10,13 @@ import (
 	"io"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/klauspost/compress/s2"
 
 	"holdfast/consensus/storage"
 	"holdfast/fsm"
+	"holdfast/node/internal/lib/bufpool"
 	"holdfast/node/internal/security/keyring"
 )
 
@@ -37,27 +37,21 @@ type Part struct {
 	Direct bool   `cbor:"5,keyasint,omitempty"` // a worker may read it from the bucket
 }
 
-var buffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+// borrow returns an empty buffer from bufpool, with space for a chunk of that size or for its object.
+func borrow(size int64) []byte { return bufpool.Get(int(size) + sealOverheadBytes) }
 
-// borrow returns an empty buffer with space for n bytes and the overhead of an
-// object, to be put back in buffers.
-func borrow(n int) *bytes.Buffer {
-	buf := buffers.Get().(*bytes.Buffer)
-	buf.Reset()
-	buf.Grow(n + sealOverheadBytes)
-	return buf
-}
-
-// seal writes an object: one S2 block in a sealed stream.
-func (p Part) seal(out io.Writer, data []byte) error {
-	buf := borrow(s2.MaxEncodedLen(len(data)))
-	defer buffers.Put(buf)
-	w, err := storage.NewSealWriter(out, p.Key, sealLabel)
+// seal returns an object: one S2 block in a sealed stream.
+func (p Part) seal(data []byte) ([]byte, error) {
+	block := s2.Encode(borrow(int64(len(data))), data) //lint:ignore SA1019 S2 is the stored format
+	defer bufpool.Put(block)
+	sealed := bytes.NewBuffer(borrow(int64(len(block))))
+	w, err := storage.NewSealWriter(sealed, p.Key, sealLabel)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	_, err = w.Write(s2.Encode(buf.AvailableBuffer(), data)) //lint:ignore SA1019 S2 is the stored format
-	return errors.Join(err, w.Close())
+	_, err = w.Write(block)
+	err = errors.Join(err, w.Close())
+	return sealed.Bytes(), err
 }
 
 // open verifies an object and returns its content, in dst if that is large enough.
@@ -66,8 +60,8 @@ func (p Part) open(dst []byte, sealed io.Reader) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	buf := borrow(int(p.Size))
-	defer buffers.Put(buf)
+	buf := bytes.NewBuffer(borrow(p.Size))
+	defer bufpool.Put(buf.AvailableBuffer())
 	if _, err := buf.ReadFrom(r); err != nil {
 		return nil, err
 	}

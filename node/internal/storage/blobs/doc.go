@@ -23,7 +23,8 @@
 // it. The leader counts copies, collects unreferenced blobs, sweeps the bucket and
 // copies logs. Apart from the collection, these follow the changes of the rows, and visit
 // all of them only seldom (index.go). A bounded number of writes to slow voters outlive their requests,
-// and Fetch loads a few chunks ahead. Package transfer says when a chunk may move.
+// and Fetch loads a few chunks ahead. A goroutine for each new object waits for its last write, and then
+// returns its buffer to package bufpool. Package transfer says when a chunk may move.
 // All locks are leaves, except Store.stragglers.
 //
 // # When content is gone

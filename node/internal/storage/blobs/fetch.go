@@ -8,16 +8,28 @@ import (
 
 	"holdfast/client"
 	"holdfast/node/internal/framework/attempt"
+	"holdfast/node/internal/lib/bufpool"
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/lib/transfer"
 )
 
 // fetchChunk returns ciphertext, which is useless without a Manifest.
-var fetchChunk = DefineMethod("fetch", func(ctx context.Context, s *Store, task *attempt.Task, digest string) (sharedBytes, error) {
+var fetchChunk = DefineMethod("fetch", func(ctx context.Context, s *Store, task *attempt.Task, digest string) (pooledBytes, error) {
 	return s.SealedChunk(ctx, task.Namespace(), digest)
 }).WhileStopping() // member 0 of a cancelled gang reads the outputs of the others
 
-// ChunkSource returns the ciphertext of a chunk. It waits for its turn in transfer.Fetching.
+// pooledBytes is sharedBytes for a response whose buffer nothing else uses.
+type pooledBytes []byte
+
+func (b *pooledBytes) UnmarshalBinary(data []byte) error {
+	*b = data
+	return nil
+}
+
+// Recycle implements rpc.Recycler.
+func (b pooledBytes) Recycle() { bufpool.Put(b) }
+
+// ChunkSource returns the ciphertext of a chunk, in a buffer that the caller then owns. It waits for its turn in transfer.Fetching.
 type ChunkSource func(ctx context.Context, p Part) ([]byte, error)
 
 // ChunksFor reads from an attempt's namespace, for as long as the attempt runs.
@@ -65,7 +77,7 @@ func (s *Store) FetchFrom(ctx context.Context, source ChunkSource, m Manifest, l
 	})
 }
 
-// fetchPart returns a chunk in a buffer from newChunk. Of several attempts that need the
+// fetchPart returns a chunk in a buffer from bufpool. Of several attempts that need the
 // same one, the first downloads it and the others find it in the cache.
 func (s *Store) fetchPart(ctx context.Context, source ChunkSource, p Part, cacheBytes int64) (plain []byte, err error) {
 	arrived, err := s.downloading.begin(ctx, p.Object)
@@ -79,7 +91,7 @@ func (s *Store) fetchPart(ctx context.Context, source ChunkSource, p Part, cache
 		if err != nil {
 			return nil, err
 		}
-		plain, intact := s.openLocal(newChunk(p.Size), p)
+		plain, intact := s.openLocal(bufpool.Get(int(p.Size)), p)
 		release()
 		if intact {
 			return plain, nil
@@ -89,7 +101,8 @@ func (s *Store) fetchPart(ctx context.Context, source ChunkSource, p Part, cache
 	if err != nil {
 		return nil, err
 	}
-	if plain, err = p.open(newChunk(p.Size), bytes.NewReader(sealed)); err != nil {
+	defer bufpool.Put(sealed)
+	if plain, err = p.open(bufpool.Get(int(p.Size)), bytes.NewReader(sealed)); err != nil {
 		return nil, err
 	}
 	if !s.objects.has(p.Object) && s.host.Disk.Ensure(int64(len(sealed))) == nil {

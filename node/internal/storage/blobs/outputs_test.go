@@ -165,3 +165,35 @@ func TestCopyThatWasSweptDuringALongWaitIsWrittenAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestReadersThatReuseBuffersGetTheirOwnContent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSoleVoter(t)
+		worker := newServer(t, s.state, "worker")
+		source := func(ctx context.Context, p Part) ([]byte, error) { return s.SealedChunk(ctx, team, p.Digest) }
+		var reading sync.WaitGroup
+		for reader := range 3 {
+			var want []byte
+			var chunks []blob.Chunk
+			for i := range 2 * chunksAhead {
+				data := noise(2*chunksAhead*reader+i, pieceBytes+1)
+				want = append(want, data...)
+				chunks = append(chunks, blob.ChunkOf(data))
+				s.ok(s.PutChunk(t.Context(), team, blob.ChunkOf(data).Digest, data))
+			}
+			list, err := s.Compose(t.Context(), team, chunks)
+			s.ok(err)
+			m, err := s.Manifest(t.Context(), team, list.Digest)
+			s.ok(err)
+			reading.Go(func() {
+				for _, from := range []string{"a server", "the cache"} {
+					var got bytes.Buffer
+					if _, err := io.Copy(&got, worker.FetchFrom(t.Context(), source, m, &reading)); err != nil || !bytes.Equal(got.Bytes(), want) {
+						t.Errorf("from %s: got other content, of %d bytes: %v", from, got.Len(), err)
+					}
+				}
+			})
+		}
+		reading.Wait()
+	})
+}

@@ -1,7 +1,6 @@
 package blobs
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -114,9 +113,7 @@ func (s *Store) sealPacked(ctx context.Context, b fsm.Blob) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	var sealed bytes.Buffer
-	err = part.seal(&sealed, plain)
-	return sealed.Bytes(), err
+	return part.seal(plain)
 }
 
 // packedObject names the result of sealPacked, given the blob's key. No server has a file of that name.

@@ -1,13 +1,12 @@
 package blobs
 
 import (
-	"bytes"
 	"io"
 	"sync"
 	"time"
 
+	"holdfast/node/internal/lib/bufpool"
 	"holdfast/node/internal/lib/share"
-	"holdfast/node/internal/lib/transfer"
 )
 
 const (
@@ -19,20 +18,6 @@ const (
 	// closes a reader, so this one may be garbage.
 	abandonedAfter = 10 * time.Second
 )
-
-// newChunk returns an empty buffer for a chunk, which recycleChunk may take back.
-func newChunk(size int64) []byte {
-	if size <= transfer.SmallBytes {
-		return make([]byte, 0, size)
-	}
-	return borrow(int(size)).AvailableBuffer()
-}
-
-func recycleChunk(data []byte) {
-	if cap(data) > transfer.SmallBytes {
-		buffers.Put(bytes.NewBuffer(data))
-	}
-}
 
 // earlyChunk is loaded before its reader needs it.
 type earlyChunk struct {
@@ -49,7 +34,7 @@ func (s *Store) readParts(parts []Part, loading *sync.WaitGroup, load func(Part)
 	var early []*earlyChunk // for the first of r.parts
 	var failure error
 	r.load = func(consumed []byte, p Part) (data []byte, _ error) {
-		recycleChunk(consumed)
+		bufpool.Put(consumed)
 		if failure != nil {
 			return nil, failure
 		}

@@ -1,7 +1,6 @@
 package blobs
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"holdfast/client/stall"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
+	"holdfast/node/internal/lib/bufpool"
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/lib/transfer"
 )
@@ -21,8 +21,8 @@ import (
 const copyLife = orphanAge / 2
 
 // onMajority calls f for every voter, and returns once a majority has succeeded. It
-// then ends the context of the other calls, without waiting for them.
-func (s *Store) onMajority(ctx context.Context, f func(ctx context.Context, voter string) error) error {
+// then ends the context of the other calls, without waiting for them. running counts all calls.
+func (s *Store) onMajority(ctx context.Context, running *sync.WaitGroup, f func(ctx context.Context, voter string) error) error {
 	calls, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
@@ -30,14 +30,14 @@ func (s *Store) onMajority(ctx context.Context, f func(ctx context.Context, vote
 	results := make(chan error, len(voters))
 	for _, voter := range voters {
 		s.stragglers.RLock()
-		go func() {
+		running.Go(func() {
 			defer s.stragglers.RUnlock()
 			err := s.life.Err()
 			if err == nil {
 				err = f(calls, voter)
 			}
 			results <- err
-		}()
+		})
 	}
 	succeeded, failure := 0, errors.New("no voters are known")
 	for range voters {
@@ -66,7 +66,7 @@ func (s *Store) askMajority(ctx context.Context, method string, req peerRequest)
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 	defer stall.Progress(ctx)
-	return s.onMajority(ctx, func(ctx context.Context, voter string) error { return s.ask(ctx, voter, method, req) })
+	return s.onMajority(ctx, new(sync.WaitGroup), func(ctx context.Context, voter string) error { return s.ask(ctx, voter, method, req) })
 }
 
 // replicate makes a chunk's object durable on a majority of the voters, and owns sealed.
@@ -74,6 +74,13 @@ func (s *Store) askMajority(ctx context.Context, method string, req peerRequest)
 // them, so a slow voter holds up nothing and no byte is sent in vain.
 func (s *Store) replicate(ctx context.Context, b fsm.Blob, sealed []byte) error {
 	load := rpc.Load{Namespace: b.Namespace, Bytes: int64(len(sealed))}
+	var writes sync.WaitGroup
+	defer func() {
+		go func() {
+			writes.Wait()
+			bufpool.Put(sealed)
+		}()
+	}()
 	var written sync.Map // by voter: the time.Time
 	write := func(ctx context.Context, voter string) error {
 		if _, done := written.Load(voter); done {
@@ -94,7 +101,7 @@ func (s *Store) replicate(ctx context.Context, b fsm.Blob, sealed []byte) error 
 		return nil
 	}
 	for aged := true; aged; {
-		if err := s.onMajority(ctx, write); err != nil {
+		if err := s.onMajority(ctx, &writes, write); err != nil {
 			return err
 		}
 		aged = false
@@ -121,11 +128,11 @@ func (s *Store) followVoters(ctx context.Context, wroteTo []string, key string, 
 		if err != nil {
 			return err
 		}
-		var sealed bytes.Buffer
-		if err := part.seal(&sealed, data); err != nil {
+		sealed, err := part.seal(data)
+		if err != nil {
 			return err
 		}
-		if err := s.replicate(ctx, b, sealed.Bytes()); err != nil {
+		if err := s.replicate(ctx, b, sealed); err != nil {
 			return err
 		}
 	}

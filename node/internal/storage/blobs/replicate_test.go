@@ -338,3 +338,19 @@ func TestWorkerGetsAnIntactCopyInPlaceOfADamagedOne(t *testing.T) {
 		})
 	}
 }
+
+func TestWriteThatOutlivesItsRequestKeepsItsBuffer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newServers(t, 3)
+		c.inject("ok ok slow")
+		c.upload(team, content)
+		for i := range 20 { // these would take its buffer
+			synctest.Wait()
+			c.upload(team, fmt.Sprint(content, i))
+		}
+		time.Sleep(100 * slowDelay)
+		if got := c.copies(); got != "ok ok ok" {
+			t.Errorf("the copies are %s", got)
+		}
+	})
+}

@@ -154,7 +154,7 @@ func (s *Store) getObject(ctx context.Context, from *bucket, b fsm.Blob, verify 
 
 // readSealed reads the object of a chunk with a given size.
 func readSealed(object io.Reader, size int64) ([]byte, error) {
-	sealed := bytes.NewBuffer(make([]byte, 0, size+sealOverheadBytes))
+	sealed := bytes.NewBuffer(borrow(size))
 	_, err := sealed.ReadFrom(io.LimitReader(object, rpc.MaxFrameBytes))
 	return sealed.Bytes(), err
 }

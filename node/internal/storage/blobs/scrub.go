@@ -13,6 +13,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/settings"
+	"holdfast/node/internal/lib/bufpool"
 )
 
 var scrubSetting = settings.Define("storage.scrub_interval", "How often each server verifies each of its chunks.",
@@ -70,10 +71,10 @@ func (s *Store) scrubChunk(ctx context.Context, b fsm.Blob) (damaged, replaced b
 	if err != nil {
 		return false, false
 	}
-	plain := borrow(int(b.Size))
-	defer buffers.Put(plain)
+	plain := borrow(b.Size)
+	defer bufpool.Put(plain)
 	verify := func(sealed []byte) error {
-		_, err := p.open(plain.AvailableBuffer(), bytes.NewReader(sealed))
+		_, err := p.open(plain, bytes.NewReader(sealed))
 		return err
 	}
 	sealed, unreadable := os.ReadFile(s.objects.path(b.Object))

@@ -1,7 +1,6 @@
 package blobs
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -307,15 +306,15 @@ func (s *Store) putChunk(ctx context.Context, namespace, digest string, data []b
 	if err != nil {
 		return err
 	}
-	sealed := bytes.NewBuffer(make([]byte, 0, len(data)+sealOverheadBytes)) // not borrowed: a write may outlive this call
-	if err := part.seal(sealed, data); err != nil {
+	sealed, err := part.seal(data)
+	if err != nil {
 		return err
 	}
 	voters := s.Voters()
 	if s3Setting.Get(s.host.State).URL != "" {
 		b.S3Dir = s.host.ClusterID
-		err = s.putS3(ctx, b, sealed.Bytes())
-	} else if err = s.replicate(ctx, b, sealed.Bytes()); err != nil {
+		err = s.putS3(ctx, b, sealed) // not recycled: net/http may read a body after its request has ended
+	} else if err = s.replicate(ctx, b, sealed); err != nil {
 		s.objects.remove(b.Object) // other copies are swept
 	}
 	if err != nil {
