@@ -23,7 +23,7 @@ const leftoverPause = time.Second
 
 // addStep takes the process of a srunStub, or of runSessionStep.
 func (s *supervisor) addStep(pid int) {
-	defer collectGarbage()
+	defer s.collectGarbageOf(pid)
 	words, wordsErr := s.argumentsOf(pid)
 	variables, variablesErr := s.variablesOf(pid)
 	if err := cmp.Or(wordsErr, variablesErr); err != nil {
@@ -81,6 +81,13 @@ func (s *supervisor) awaitSrun(pid int, await func()) {
 func collectGarbage() {
 	runtime.GOMAXPROCS(1)
 	runtime.GC()
+}
+
+// collectGarbageOf skips an interactive job's own step. A job has only one, and its caller would wait for the collection.
+func (s *supervisor) collectGarbageOf(srun int) {
+	if !s.isSessionStep(srun) {
+		collectGarbage()
+	}
 }
 
 // dropStep fails the job, unless the step's srun has only been killed.
@@ -157,7 +164,7 @@ func readGrant(pipe io.Reader) (*launch, error) {
 }
 
 func (s *supervisor) endStep(t *turn) {
-	defer collectGarbage()
+	defer s.collectGarbageOf(t.pid)
 	delete(s.sruns, t.pid)
 	s.after(leftoverDelay, func() { s.clearStep(t.number) })
 	s.endTasks(t.pid)
