@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/fsm"
@@ -72,4 +73,18 @@ func TestTasksShareAMeasurementUntilAProgramIsInstalled(t *testing.T) {
 	if installed := s.measure(t.Context(), paths, time.Hour); shared != first || fresh == first || installed == fresh {
 		t.Errorf("at first %x, shared %x, fresh %x, after an installation %x", first, shared, fresh, installed)
 	}
+}
+
+func TestTasksNoticeAnInstallationAfterAGlance(t *testing.T) {
+	m, paths := newMachine(t), pathsOf(&fsm.Spec{})
+	synctest.Test(t, func(t *testing.T) {
+		s := &Service{Root: m.root, recent: map[string]measurement{}}
+		first := s.forTask(t.Context(), paths)
+		m.write("usr/local/bin/new", 2)
+		shared := s.forTask(t.Context(), paths)
+		time.Sleep(glance)
+		if later := s.forTask(t.Context(), paths); shared != first || later == first {
+			t.Errorf("at first %x, shared %x, later %x", first, shared, later)
+		}
+	})
 }

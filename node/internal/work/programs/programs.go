@@ -31,6 +31,8 @@ const (
 	// lifetime is how long tasks share a measurement, unless a directory or a list of packages changes. One
 	// that is out of date only makes a task run again.
 	lifetime = 2 * time.Second
+	// glance is how long tasks share it without a look at those.
+	glance = 50 * time.Millisecond
 	// maxRecent bounds the measurements that are remembered, since tenants choose their PATH.
 	maxRecent = 64
 )
@@ -49,7 +51,7 @@ type Service struct {
 
 type measurement struct {
 	digest, outline uint64
-	at              time.Time
+	at, checkedAt   time.Time
 }
 
 // Feature gives access to a node's Service.
@@ -71,7 +73,7 @@ var Hook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) error {
 	if a.Spec.Element == nil || a.Spec.Image != nil {
 		return nil
 	}
-	digest := Feature.Of(a.Host).measure(ctx, pathsOf(a.Spec), lifetime)
+	digest := Feature.Of(a.Host).forTask(ctx, pathsOf(a.Spec))
 	a.OnFinish(func(_ context.Context, exit *worker.Exit) { exit.Programs = digest })
 	return nil
 }
@@ -92,6 +94,16 @@ func (s *Service) Digest(ctx context.Context, node fsm.NodeID, spec *fsm.Spec) (
 // Key is equal for specs that have the same digest on every node.
 func Key(spec *fsm.Spec) string { return strings.Join(pathsOf(spec), "\x00") }
 
+func (s *Service) forTask(ctx context.Context, paths []string) uint64 {
+	s.mu.Lock()
+	last := s.recent[strings.Join(paths, "\x00")]
+	s.mu.Unlock()
+	if time.Since(last.checkedAt) < glance {
+		return last.digest
+	}
+	return s.measure(ctx, paths, lifetime)
+}
+
 // measure returns 0 if it takes too long.
 func (s *Service) measure(ctx context.Context, paths []string, maxAge time.Duration) uint64 {
 	key := strings.Join(paths, "\x00")
@@ -108,17 +120,18 @@ func (s *Service) measure(ctx context.Context, paths []string, maxAge time.Durat
 }
 
 func (s *Service) refresh(key string, paths []string, maxAge time.Duration) uint64 {
-	now := measurement{outline: outlineOf(s.Root, paths), at: time.Now()}
+	now := measurement{checkedAt: time.Now(), outline: outlineOf(s.Root, paths), at: time.Now()}
 	s.mu.Lock()
 	last := s.recent[key]
 	s.mu.Unlock()
 	if last.outline == now.outline && now.at.Sub(last.at) < maxAge {
-		return last.digest
+		now.digest, now.at = last.digest, last.at
+	} else {
+		now.digest = digestOf(s.Root, paths)
 	}
-	now.digest = digestOf(s.Root, paths)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.recent) >= maxRecent {
+	if _, known := s.recent[key]; !known && len(s.recent) >= maxRecent {
 		clear(s.recent)
 	}
 	s.recent[key] = now
