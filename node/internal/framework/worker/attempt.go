@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -226,6 +227,7 @@ func (w *Worker) revoke(s *session, r protocol.Revocation) {
 	if a := w.attempts[r.Key]; a != nil {
 		w.supersede(a, r.Grace)
 	} else {
+		w.persistOutput(r.Key) // its success may have been reported already
 		if w.started.last(r.Key.Task) < r.Key.Attempt {
 			w.started.add(r.Key)
 		}
@@ -258,7 +260,14 @@ func (w *Worker) supersede(a *attempt, graceful bool) {
 		}
 		mayStore := !a.keeping || a.onCancel != nil
 		a.end(fsm.EndCancelled, graceful && mayStore)
+	case ended:
+		w.persistOutput(a.key)
 	}
+}
+
+// persistOutput is for an attempt whose output the state may not have. The caller holds mu.
+func (w *Worker) persistOutput(key protocol.Key) {
+	w.group.Go(func() { w.cfg.Outputs.Persist(key.Task, key.Attempt) })
 }
 
 func (w *Worker) unqueue(a *attempt) {
@@ -303,12 +312,22 @@ func (w *Worker) startWaiting() {
 		a.cancel = cancel
 		w.group.Go(func() {
 			defer cancel()
+			growStack()
 			w.run(ctx, a)
 			w.endTurn(a)
 		})
 	}
 	clear(w.queue[len(left):])
 	w.queue = left
+}
+
+// growStack gives the calling goroutine the stack that an attempt needs while it is cheap to copy.
+// Growing it in the middle of a sandbox's start, several times, took a twentieth of a short task's time.
+//
+//go:noinline
+func growStack() {
+	var frame [24 << 10]byte
+	runtime.KeepAlive(&frame)
 }
 
 // taskRuns reports whether an earlier attempt of the same task lives here.
@@ -326,6 +345,9 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	output, err := w.cfg.Outputs.Create(a.key.Task, a.key.Attempt, a.spec.OutputLimitBytes)
 	if err == nil {
 		output.SetNamespace(fsm.NamespaceName(a.spec.Shape.Namespace))
+		if a.spec.Shape.Step.Job != 0 && a.spec.Shape.Gang.Size == 0 {
+			output.HoldShort()
+		}
 		if a.spec.OnOutputLimit == fsm.OutputEnd {
 			output.OnExceeded(func() { w.exceeded(a) })
 		}
@@ -369,6 +391,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 	}
 	if !result.Success() {
 		w.returnSiblings(a)
+		w.persistOutput(a.key)
 	}
 	keptTurn := a.handedOverAt.IsZero()
 	if keptTurn {

@@ -185,6 +185,8 @@ type Outputs interface {
 	// Create makes the place for one attempt's output, limited to limit bytes
 	// of each stream; 0 = the default.
 	Create(task fsm.TaskID, attempt uint32, limit int64) (Output, error)
+	// Persist writes a finished output that is still held in memory: see Output.HoldShort.
+	Persist(task fsm.TaskID, attempt uint32)
 }
 
 // Output takes one attempt's output. Its writers never fail and never block
@@ -195,6 +197,9 @@ type Output interface {
 	Stderr() io.Writer
 	// SetNamespace counts the output against a namespace's share of the node. Call it before the first write.
 	SetNamespace(namespace string)
+	// HoldShort says that an output which fits into a result's tail is needed only for a moment after
+	// Finish, unless Outputs.Persist is called. Call it before the first write.
+	HoldShort()
 	// OnExceeded has a function called once, from a writer, when more comes than
 	// the limit keeps. Call it before the first write.
 	OnExceeded(func())

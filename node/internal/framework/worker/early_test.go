@@ -173,3 +173,40 @@ func TestEarlyAttemptStartsWhileOutputsAreStored(t *testing.T) {
 		}
 	})
 }
+
+type persisted struct {
+	workertest.Outputs
+	tasks chan fsm.TaskID
+}
+
+func (p persisted) Persist(task fsm.TaskID, _ uint32) { p.tasks <- task }
+
+func TestOutputIsPersistedUnlessASuccessCounts(t *testing.T) {
+	outputs := persisted{tasks: make(chan fsm.TaskID, 10)}
+	build := func(cfg worker.Config, e *workertest.Executor) *worker.Worker {
+		cfg.Executor, cfg.Outputs = e, outputs
+		return worker.New(cfg)
+	}
+	playWorker(t, build, runsMillis(10, 10, 10, -10), func(t *testing.T, l *leader) {
+		l.accept()
+		l.welcome()
+		for id := fsm.TaskID(1); id <= 4; id++ {
+			l.assignStep(0, id, id)
+			r := l.report(time.Minute)
+			if id == 2 {
+				l.say(&protocol.Revoke{Items: []protocol.Revocation{{Key: key(2, 1)}}})
+			}
+			l.answer(r)
+		}
+		l.say(&protocol.Revoke{Items: []protocol.Revocation{{Key: key(3, 1)}}})
+		synctest.Wait()
+	})
+	close(outputs.tasks)
+	var got []fsm.TaskID
+	for id := range outputs.tasks {
+		got = append(got, id)
+	}
+	if !slices.Equal(got, []fsm.TaskID{2, 4, 3}) {
+		t.Errorf("persisted %v, want the cancelled and the failed ones", got)
+	}
+}

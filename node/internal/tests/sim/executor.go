@@ -250,6 +250,7 @@ func (s *sandbox) kill() {
 type outputs struct{}
 
 func (outputs) Create(fsm.TaskID, uint32, int64) (worker.Output, error) { return &output{}, nil }
+func (outputs) Persist(fsm.TaskID, uint32)                              {}
 
 type output struct {
 	mu  sync.Mutex
@@ -261,6 +262,7 @@ func (o *output) Stderr() io.Writer { return o }
 func (o *output) OnExceeded(func()) {}
 
 func (o *output) SetNamespace(string) {}
+func (o *output) HoldShort()          {}
 
 func (o *output) Files() io.WriteCloser { return nothing{io.Discard} }
 

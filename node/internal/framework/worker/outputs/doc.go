@@ -7,7 +7,7 @@
 // Each stream is one file, t<task>.<attempt>.stdout, .stderr or .files, a sealed stream
 // of consensus/storage whose label is the file's name: a file cannot be read
 // under another name. It is made at the first byte, so that a silent attempt
-// costs nothing. Its last chunk says that it is complete; a file that lacks it
+// costs nothing, and a short task of a job may need none either (held.go). Its last chunk says that it is complete; a file that lacks it
 // and is not being written was cut short by a crash, and reading it ends with
 // ErrCutShort after everything that was flushed. Only the outputs of
 // a stored result are synced: the others are not part of any promise across a power failure.

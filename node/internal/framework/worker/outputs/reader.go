@@ -1,6 +1,7 @@
 package outputs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,8 +34,9 @@ type Reader struct {
 	offset int64
 	follow bool
 
-	file *os.File
-	seal *storage.SealFollower
+	source *recorder // if it was live or held at first
+	file   *os.File
+	seal   *storage.SealFollower
 }
 
 // Read opens a stream at an offset in bytes. With follow it waits for what a
@@ -47,9 +49,9 @@ func (s *Store) Read(ctx context.Context, task fsm.TaskID, attempt uint32, strea
 	r := &Reader{ctx: ctx, store: s, name: name{task, attempt}, stream: stream, offset: offset, follow: follow}
 	s.mu.Lock()
 	_, done := s.byName[r.name]
-	_, live := s.live[r.name]
+	r.source = cmp.Or(s.live[r.name], s.held[r.name])
 	s.mu.Unlock()
-	if !done && !live {
+	if !done && r.source == nil {
 		return nil, fmt.Errorf("%w: %s, attempt %d", ErrNotFound, task, attempt)
 	}
 	return r, nil
@@ -126,6 +128,12 @@ func (r *Reader) live() (<-chan struct{}, bool) {
 }
 
 func (r *Reader) readNow(p []byte) (int, error) {
+	if held, is := r.source.heldStream(r.stream); is {
+		if r.offset >= int64(len(held)) {
+			return 0, io.EOF
+		}
+		return copy(p, held[r.offset:]), nil
+	}
 	if r.seal == nil {
 		base := r.name.file(r.stream)
 		f, err := os.Open(filepath.Join(r.store.cfg.Dir, base))

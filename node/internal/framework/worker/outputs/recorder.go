@@ -51,6 +51,7 @@ type recorder struct {
 	kept      [2]int64            // plaintext bytes of the output
 	written   int64               // bytes on disk
 	tail      ring
+	held      heldOutput
 	bounds    [2]bound
 	truncated bool
 	exceeded  func() // called once, when more comes than the limit; nil is nothing to call
@@ -176,6 +177,9 @@ func (r *recorder) keep(stream Stream, p []byte) {
 	if len(p) == 0 || r.failed {
 		return
 	}
+	if taken := r.hold(stream, p); taken || r.failed {
+		return
+	}
 	w, err := r.open(stream)
 	if err == nil {
 		_, err = w.Write(p)
@@ -245,6 +249,7 @@ func (r *recorder) flushNow() {
 		return
 	}
 	r.dirty = false
+	r.writeHeld()
 	for stream, w := range r.streams[:Files] {
 		if w == nil {
 			continue
@@ -273,17 +278,10 @@ func (r *recorder) Finish() worker.OutputSummary {
 		}
 		r.finishFiles()
 		r.keepEnds()
-		for stream, w := range r.streams[:Files] {
-			if w == nil {
-				continue
-			}
-			if err := w.SealWriter.Close(); err != nil {
-				r.fail(Stream(stream), err)
-			}
-			if err := w.f.Close(); err != nil {
-				r.fail(Stream(stream), err)
-			}
+		if r.truncated || r.streams[Files] != nil {
+			r.writeHeld()
 		}
+		r.closeFiles()
 		r.told()
 	}
 	sum := worker.OutputSummary{StdoutBytes: r.kept[Stdout], StderrBytes: r.kept[Stderr], Tail: r.tail.bytes(), Truncated: r.truncated, Problem: r.problem}
@@ -293,12 +291,28 @@ func (r *recorder) Finish() worker.OutputSummary {
 	if w := r.streams[Files]; w != nil {
 		archive = w.written
 	}
+	held, account := r.held.allowed && len(r.held.bytes) > 0, r.account
 	r.mu.Unlock()
 	if first {
-		r.store.done(r, written, archive)
-		r.account.Close()
+		r.store.done(r, written, archive, held)
+		account.Close()
 	}
 	return sum
+}
+
+// closeFiles completes those of stdout and stderr. The caller holds mu.
+func (r *recorder) closeFiles() {
+	for stream, w := range r.streams[:Files] {
+		if w == nil {
+			continue
+		}
+		if err := w.SealWriter.Close(); err != nil {
+			r.fail(Stream(stream), err)
+		}
+		if err := w.f.Close(); err != nil {
+			r.fail(Stream(stream), err)
+		}
+	}
 }
 
 // state returns the channel that says "more", nil after the end.

@@ -5,6 +5,7 @@ import (
 	"container/list"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -83,6 +84,9 @@ type Store struct {
 	live     map[name]*recorder
 	finished *list.List // of *kept, oldest first
 	byName   map[name]*list.Element
+
+	held      map[name]*recorder // finished, with an output in memory
+	heldOrder []*recorder        // oldest first; it keeps those that have left held
 }
 
 // name identifies an attempt's output.
@@ -144,7 +148,7 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.MaxBytes <= 0 {
 		cfg.MaxBytes = defaultBytes(cfg.Dir)
 	}
-	s := &Store{cfg: cfg, running: share.NewPool("bytes for the output of running tasks", cfg.MaxBytes), live: map[name]*recorder{}, finished: list.New(), byName: map[name]*list.Element{}}
+	s := &Store{cfg: cfg, running: share.NewPool("bytes for the output of running tasks", cfg.MaxBytes), live: map[name]*recorder{}, finished: list.New(), byName: map[name]*list.Element{}, held: map[name]*recorder{}}
 	if err := s.scan(); err != nil {
 		return nil, err
 	}
@@ -213,7 +217,7 @@ func (s *Store) Create(task fsm.TaskID, attempt uint32, limit int64) (worker.Out
 	switch {
 	case s.closed:
 		return nil, ErrClosed
-	case s.live[n] != nil || s.byName[n] != nil:
+	case s.live[n] != nil || s.byName[n] != nil || s.held[n] != nil:
 		return nil, fmt.Errorf("output of %s, attempt %d, exists already", task, attempt)
 	}
 	r := &recorder{store: s, name: n, more: make(chan struct{})}
@@ -248,6 +252,7 @@ func (s *Store) Sweep() {
 
 // sweep makes room for more bytes; the caller holds mu.
 func (s *Store) sweep(more int64) {
+	s.sweepHeld()
 	for e := s.finished.Front(); e != nil; e = s.finished.Front() {
 		k := e.Value.(*kept)
 		over := s.bytes+more > s.cfg.MaxBytes || s.finished.Len() > s.cfg.MaxAttempts
@@ -270,11 +275,14 @@ func (s *Store) drop(e *list.Element) {
 	delete(s.byName, k.name)
 }
 
-// Tasks returns, in order, the tasks of which a finished attempt has files here.
+// Tasks returns, in order, the tasks of which a finished attempt has output here.
 func (s *Store) Tasks() []fsm.TaskID {
 	s.mu.Lock()
 	tasks := make([]fsm.TaskID, 0, len(s.byName))
 	for n := range s.byName {
+		tasks = append(tasks, n.task)
+	}
+	for n := range s.held {
 		tasks = append(tasks, n.task)
 	}
 	s.mu.Unlock()
@@ -292,6 +300,10 @@ func (s *Store) Delete(tasks []fsm.TaskID) {
 			attempts = append(attempts, n)
 		}
 	}
+	maps.DeleteFunc(s.held, func(n name, _ *recorder) bool {
+		_, found := slices.BinarySearch(tasks, n.task)
+		return found
+	})
 	s.mu.Unlock()
 	for _, n := range attempts { // one at a time, so that running attempts can write meanwhile
 		s.mu.Lock()
@@ -360,10 +372,14 @@ func (s *Store) release(bytes, archive int64) {
 }
 
 // done moves an attempt from the live to the finished ones.
-func (s *Store) done(r *recorder, bytes, archive int64) {
+func (s *Store) done(r *recorder, bytes, archive int64, held bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.live, r.name)
+	delete(s.held, r.name)
+	if held {
+		s.addHeld(r)
+	}
 	if bytes > 0 {
 		s.byName[r.name] = s.finished.PushBack(&kept{name: r.name, at: s.cfg.Now(), bytes: bytes, archive: archive})
 	}

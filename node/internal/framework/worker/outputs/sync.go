@@ -11,6 +11,7 @@ import (
 
 // Sync makes the files of a finished attempt outlast a power failure.
 func (s *Store) Sync(task fsm.TaskID, attempt uint32) error {
+	s.Persist(task, attempt)
 	found := false
 	for _, stream := range streams {
 		f, err := os.Open(filepath.Join(s.cfg.Dir, name{task, attempt}.file(stream)))

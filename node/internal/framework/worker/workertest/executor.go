@@ -261,6 +261,9 @@ type Outputs struct{}
 // Create returns a counter.
 func (Outputs) Create(fsm.TaskID, uint32, int64) (worker.Output, error) { return &output{}, nil }
 
+// Persist does nothing.
+func (Outputs) Persist(fsm.TaskID, uint32) {}
+
 type output struct {
 	mu  sync.Mutex
 	sum worker.OutputSummary
@@ -271,6 +274,7 @@ func (o *output) Stderr() io.Writer { return counter{o, &o.sum.StderrBytes} }
 func (o *output) OnExceeded(func()) {}
 
 func (o *output) SetNamespace(string) {}
+func (o *output) HoldShort()          {}
 
 func (o *output) Files() io.WriteCloser { return nothing{io.Discard} }
 
