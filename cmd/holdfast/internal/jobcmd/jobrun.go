@@ -55,7 +55,7 @@ func (s *StepFlags) AddArray(f *pflag.FlagSet) {
 	f.StringArrayVar(&s.eachInput, "each-input", nil, "like --input for each task alone; in `PATH[:NAME]`, {} is its line and {COLUMN} a value of its row; a pattern such as s3://BUCKET/DIR/* runs one task per object (repeatable)")
 	f.StringSliceVar((*[]string)(&s.Step.Key), "key", nil, "identify the tasks by these `columns` of their rows instead of by index, as in sample,lane; for lines and objects, give any one name; with only --after-each, run one task per distinct key of that job")
 	f.BoolVarP(&s.null, "null", "0", false, "the items of --each-line end in NUL, as from find -print0")
-	f.IntVar(&s.Step.Batch, "batch", 0, "run up to `N` short tasks of an array one after another in one sandbox; they share /tmp, but each has its own result and /work")
+	f.IntVar(&s.Step.Batch, "batch", 0, "run up to `N` short tasks of an array one after another in one sandbox; they share /tmp, but each has its own result and /work (1: always a new sandbox)")
 	f.IntVar(&s.Step.MaxParallel, "max-parallel", 0, "most tasks of an array at once (default no limit)")
 	f.IntVar(&s.Step.MaxFailures, "max-failures", 0, "cancel the rest of an array once this many tasks have failed (default never)")
 }

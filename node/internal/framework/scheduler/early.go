@@ -10,14 +10,16 @@ import (
 
 // Early tasks keep their step's reservations on a worker without a plan deciding so. That is right while
 // nothing else waits, and then a worker gets more with each report. Otherwise it gets some only with a task
-// that a plan has given it, so they run out, and each reservation returns to the plans several times a second.
+// that a plan has given it, so they run out, and each reservation returns to the plans within a second.
 // Work that is new and finds no room has them recalled.
 
 const (
-	// shortTask is the longest attempt that counts as short.
+	// A step is short while its attempts take shortTask on average, and none takes slowTask. Storing
+	// outputs does not count, because the next early task runs meanwhile.
 	shortTask = 100 * time.Millisecond
+	slowTask  = 250 * time.Millisecond
 	// earlyWork is about how long a worker needs for the early tasks that it gets.
-	earlyWork = 250 * time.Millisecond
+	earlyWork = 500 * time.Millisecond
 	// A step needs leastStreak short successes in a row, and streakPerTask of them for each early task
 	// of a reservation. So one that keeps having its tasks returned gets few.
 	leastStreak   = 8
@@ -26,7 +28,7 @@ const (
 	paceLife = 10 * time.Second
 )
 
-// pace is what the leader has seen of a step's latest attempts, which were all short successes.
+// pace is what the leader has seen of a step's latest attempts, which were all quick successes.
 type pace struct {
 	streak int
 	mean   time.Duration
@@ -34,7 +36,7 @@ type pace struct {
 }
 
 func (p pace) perSlot() uint32 {
-	if p.streak < leastStreak {
+	if p.streak < leastStreak || p.mean > shortTask {
 		return 0
 	}
 	return uint32(min(p.streak/streakPerTask, int(earlyWork/max(p.mean, time.Microsecond)), fsm.MaxEarlyTasks))
@@ -142,8 +144,8 @@ func (e *earlyPlanner) observe(r *fsm.AttemptReport, now int64) fsm.StepRef {
 	if !found || t.Shape.Step.Job == 0 {
 		return fsm.StepRef{}
 	}
-	step, took := t.Shape.Step, r.Result.WallTime
-	if !r.Result.Success() || took > shortTask || t.Shape.BatchSize > 0 || t.Shape.Unbatched {
+	step, took := t.Shape.Step, r.Result.WallTime-r.Result.StoreTime
+	if !r.Result.Success() || took > slowTask || t.Shape.BatchSize > 0 || t.Shape.Unbatched {
 		delete(e.paces, step)
 		return step
 	}

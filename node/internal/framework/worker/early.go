@@ -15,11 +15,12 @@ import (
 // All methods of Worker in this file require mu.
 
 const (
-	// earlyTick is how long successes wait to share a commit while early attempts follow them. Those go back
-	// to the leader if nothing of their step has started here for as long.
+	// earlyTick is how long successes wait to share a commit while early attempts follow them.
 	earlyTick = 100 * time.Millisecond
+	// Early attempts go back to the leader if nothing of their step has started here for stalledAfter.
+	stalledAfter = 200 * time.Millisecond
 	// maxEarlyWait bounds for how long early attempts can keep other work from their reservations.
-	maxEarlyWait = 500 * time.Millisecond
+	maxEarlyWait = time.Second
 )
 
 // earliness is an attempt's part in this.
@@ -129,7 +130,7 @@ func (w *Worker) watchEarly() {
 		defer w.mu.Unlock()
 		w.earlyTimer = nil
 		w.returnOverdue()
-		w.hurryEarlyResults()
+		w.releaseReports()
 		if slices.ContainsFunc(w.queue, func(a *attempt) bool { return a.ticket != 0 }) {
 			w.watchEarly()
 		}
@@ -140,7 +141,7 @@ func (w *Worker) returnOverdue() {
 	now := w.cfg.Now()
 	moving := map[fsm.StepRef]bool{}
 	for _, a := range w.live {
-		if now.Sub(a.launchedAt) < earlyTick {
+		if now.Sub(a.launchedAt) < stalledAfter {
 			moving[a.spec.Shape.Step] = true
 		}
 	}
@@ -149,13 +150,8 @@ func (w *Worker) returnOverdue() {
 	})
 }
 
-// hurryEarlyResults has the results outside batches stored and reported.
-func (w *Worker) hurryEarlyResults() {
-	for _, a := range w.live {
-		if a.hasStep() && !a.handedOverAt.IsZero() {
-			a.hurry()
-		}
-	}
+// releaseReports ends the wait of the successes outside batches.
+func (w *Worker) releaseReports() {
 	for _, a := range w.unreported {
 		if a.hasStep() {
 			a.deferred = false

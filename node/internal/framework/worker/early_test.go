@@ -88,20 +88,20 @@ func TestEarlyAttemptsGoBackBehindASlowOne(t *testing.T) {
 	play(t, runsMillis(10, 5000, 10), func(t *testing.T, l *leader) {
 		l.beginArray(5)
 		l.answer(l.wantReport(100*time.Millisecond, "t1>t2"))
-		returned := l.wantReport(100*time.Millisecond, "t3@7", "t4@7", "t5@7")
+		returned := l.wantReport(200*time.Millisecond, "t3@7", "t4@7", "t5@7")
 		l.assignStep(7, 3, 3)
 		l.assignStep(0, 4, 4)
 		l.answer(returned)
 		l.answer(l.wantReport(10*time.Millisecond, "t4"))
-		l.wantReport(4800*time.Millisecond, "t2")
+		l.wantReport(4700*time.Millisecond, "t2")
 	})
 }
 
 func TestEarlyAttemptsDoNotKeepTheirReservationForLong(t *testing.T) {
 	play(t, runsMillis(70), func(t *testing.T, l *leader) {
 		l.beginArray(20)
-		if last := l.results(20)[19]; last.Task != 8 {
-			t.Errorf("the last end is that of %s, want t8, which began within half a second", last.Task)
+		if last := l.results(20)[19]; last.Task != 15 {
+			t.Errorf("the last end is that of %s, want t15, which began within a second", last.Task)
 		}
 	})
 }
@@ -129,7 +129,7 @@ func TestNextSessionHearsOfTheSameSuccessor(t *testing.T) {
 	play(t, runsMillis(10, 150, 5000), func(t *testing.T, l *leader) {
 		l.beginArray(5)
 		l.wantReport(100*time.Millisecond, "t1>t2")
-		time.Sleep(250 * time.Millisecond)
+		time.Sleep(350 * time.Millisecond)
 		l.w.LeaderChanged()
 		hello := l.accept()
 		if !slices.Equal(hello.Early, []protocol.Key{key(3, 1)}) || len(hello.Attempts) != 3 {
@@ -159,18 +159,14 @@ func TestEarlyAttemptHasNoExtensionUntilItIsConfirmed(t *testing.T) {
 
 func TestEarlyAttemptStartsWhileOutputsAreStored(t *testing.T) {
 	script := func(protocol.Key) workertest.Script {
-		s := delivers(func(_ context.Context, _ *worker.Exit, awaited <-chan struct{}) { <-awaited })
+		s := delivers(func(context.Context, *worker.Exit, <-chan struct{}) { time.Sleep(70 * time.Millisecond) })
 		s.Runs = 30 * time.Millisecond
 		return s
 	}
 	play(t, script, func(t *testing.T, l *leader) {
 		l.beginArray(9)
-		began := time.Now()
-		ends := l.results(3)
-		first := ends[slices.IndexFunc(ends, func(r fsm.AttemptReport) bool { return r.Task == 1 })]
-		if took := time.Since(began); first.Next != 4 || took > 110*time.Millisecond {
-			t.Errorf("reported %+v after %v", first, took)
-		}
+		l.answer(l.wantReport(100*time.Millisecond, "t1>t4"))
+		l.wantReport(30*time.Millisecond, "t2")
 	})
 }
 

@@ -151,7 +151,7 @@ func TestEarlyTaskScenarios(t *testing.T) {
 			w.submitArray(instant, 4000, 0)
 			w.awaitEarly()
 			w.Do(w.Leader(), fsm.CmdPutNamespace, fsm.PutNamespace{Name: fsm.DefaultNamespace, Update: true, Quota: fsm.Quota{CPUMillis: 1000}})
-			time.Sleep(600 * time.Millisecond)
+			time.Sleep(1200 * time.Millisecond)
 			for range 100 {
 				time.Sleep(7 * time.Millisecond)
 				if live := w.Book.Live(); live > 1 {

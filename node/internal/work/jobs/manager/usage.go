@@ -177,13 +177,14 @@ func (s *stepMeter) areManyAndBrief() bool {
 	return len(s.times) >= manyCommands && sum < briefCommand*time.Duration(len(s.times))
 }
 
-// gainsFromBatches is false for a spec that has batches, or needs a sandbox for each task.
+// gainsFromBatches is false for a spec that has batches, needs a sandbox for each task, or reuses them by default.
 func gainsFromBatches(spec *fsm.Spec) bool {
 	writesVolume := slices.ContainsFunc(spec.Shape.Volumes, func(v fsm.VolumeMount) bool { return v.Mode != fsm.VolumeReadOnly })
 	hasStdin := len(spec.Stdin) > 0 || spec.StdinBlob != ""
 	hasProxy := len(spec.AllowHosts)+len(spec.Credentials)+len(spec.Services) > 0
 	ownSandbox := writesVolume || hasStdin || hasProxy || spec.Scratch != nil || spec.CPUTimeLimit != 0 || spec.Shape.Gang.Size > 0
-	return spec.Shape.BatchSize <= 1 && !ownSandbox
+	newByDefault := len(spec.Mounts)+len(spec.Shape.Volumes) > 0 || spec.Shape.Devices != "" || spec.Runtime != "" || spec.DiskBytes > 0 || spec.Writable
+	return spec.Shape.BatchSize <= 1 && !spec.Shape.Unbatched && !ownSandbox && newByDefault
 }
 
 // leastSuggestedBytes leaves space for a shell and a working directory.

@@ -67,15 +67,17 @@ func TestUsageSuggestsBatchesForManyBriefCommands(t *testing.T) {
 		spec       fsm.Spec
 		wantsBatch bool
 	}{
-		"brief":           {tasks: 200, wantsBatch: true},
-		"few":             {tasks: 199},
-		"one takes most":  {tasks: 200, last: time.Minute},
-		"batched":         {tasks: 200, spec: fsm.Spec{Shape: fsm.Shape{BatchSize: 10}}},
-		"fails when lost": {tasks: 200, spec: fsm.Spec{Shape: fsm.Shape{OnLost: fsm.OnLostFail}}},
+		"fast by default": {tasks: 200},
+		"on gVisor":       {tasks: 200, spec: fsm.Spec{Runtime: fsm.RuntimeGVisor}, wantsBatch: true},
+		"few":             {tasks: 199, spec: fsm.Spec{Runtime: fsm.RuntimeGVisor}},
+		"one takes most":  {tasks: 200, last: time.Minute, spec: fsm.Spec{Runtime: fsm.RuntimeGVisor}},
+		"batched":         {tasks: 200, spec: fsm.Spec{Runtime: fsm.RuntimeGVisor, Shape: fsm.Shape{BatchSize: 10}}},
+		"unbatched":       {tasks: 200, spec: fsm.Spec{Runtime: fsm.RuntimeGVisor, Shape: fsm.Shape{Unbatched: true}}},
+		"fails when lost": {tasks: 200, spec: fsm.Spec{Runtime: fsm.RuntimeGVisor, Shape: fsm.Shape{OnLost: fsm.OnLostFail}}},
 		"reads a share":   {tasks: 200, spec: fsm.Spec{Mounts: []fsm.Mount{{Source: "/lab"}}}, wantsBatch: true},
 		"writes a share":  {tasks: 200, spec: fsm.Spec{Mounts: []fsm.Mount{{Source: "/lab", Writable: true}}}},
-		"has a network":   {tasks: 200, spec: fsm.Spec{AllowHosts: []string{"example.com"}}},
-		"uses a service":  {tasks: 200, spec: fsm.Spec{Services: []fsm.Service{{Name: "db", Target: "db", Port: 5432, Step: true}}}},
+		"has a network":   {tasks: 200, spec: fsm.Spec{Runtime: fsm.RuntimeGVisor, AllowHosts: []string{"example.com"}}},
+		"uses a service":  {tasks: 200, spec: fsm.Spec{Runtime: fsm.RuntimeGVisor, Services: []fsm.Service{{Name: "db", Target: "db", Port: 5432, Step: true}}}},
 	} {
 		var meter stepMeter
 		for i := range c.tasks {
