@@ -499,3 +499,23 @@ func TestReuseAfterTheLastDeadlineStartsANewSandbox(t *testing.T) {
 		wantExit(t, a.runAgain("true"), 0)
 	}
 }
+
+// BenchmarkReuse reports the CPU time of this process, and that of the sandbox with its command.
+func BenchmarkReuse(b *testing.B) {
+	r := testRuntime(b, 0)
+	spec := Spec{ID: "a", Owner: "ann", Reusable: true, Command: []string{"/bin/echo", "x"}, Deadline: deadlineIn(r, true, time.Hour)}
+	var inSandbox time.Duration
+	var before, after unix.Rusage
+	mustDo(b, unix.Getrusage(unix.RUSAGE_SELF, &before))
+	for b.Loop() {
+		s, err := r.Start(b.Context(), spec, Streams{Stdout: new(bytes.Buffer)})
+		mustDo(b, err)
+		inSandbox += s.Wait().Usage.CPU
+		spec.Parked = s.Park()
+	}
+	mustDo(b, unix.Getrusage(unix.RUSAGE_SELF, &after))
+	inNode := after.Utime.Nano() + after.Stime.Nano() - before.Utime.Nano() - before.Stime.Nano()
+	b.ReportMetric(float64(inNode)/1e3/float64(b.N), "node-µs/op")
+	b.ReportMetric(float64(inSandbox.Microseconds())/float64(b.N), "sandbox-µs/op")
+	b.ReportMetric(float64(r.Stats().Cold), "new")
+}
