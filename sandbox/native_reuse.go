@@ -22,27 +22,39 @@ type Parked struct{ init *initProcess }
 
 // series is what an init needs to serve several attempts. It is made before the first runs.
 type series struct {
-	spec       Spec // see sharedPart
+	spec       sharedSpec
 	cgroup     *cgroup.Series
 	namespaces *traces.Inspector
 	volume     *traces.Directory // nil without one
 	bootID     *os.File
 }
 
-// sharedPart returns what the attempts in one sandbox have in common, or false if the spec asks
-// for anything else that is not the command's own. So a new field of Spec rules reuse out.
-func (s Spec) sharedPart() (shared Spec, ok bool) {
-	shared = Spec{Owner: s.Owner, Network: s.Network, Limits: s.Limits, RootFS: s.RootFS, User: s.User, Volume: s.Volume, Reusable: true}
+// sharedSpec is what the attempts in one sandbox have in common.
+type sharedSpec struct {
+	owner, rootFS string
+	network       Network
+	limits        Limits
+	volume        *Volume
+}
+
+// sharedPart returns false if the spec asks for anything else that is not the command's own.
+// So a new field of Spec rules reuse out.
+func (s Spec) sharedPart() (shared sharedSpec, ok bool) {
+	shared = sharedSpec{s.Owner, s.RootFS, s.Network, s.Limits, s.Volume}
+	plainVolume := s.Volume == nil || !s.Volume.onDisk && s.Volume.annex == nil && s.Volume.layered == nil
+	if !s.Reusable || s.Owner == "" || !plainVolume || s.Limits.anyIO() {
+		return shared, false
+	}
 	if len(s.Mounts) == 0 || len(s.Mounts) == 1 && s.proof() {
 		s.Mounts = nil
 	}
-	s.ID, s.Command, s.Env, s.WorkDir, s.Stdin, s.StdinFile = "", nil, nil, "", nil, nil
-	s.Deadline, s.Ending, s.TolerateLimits, s.Parked = nil, Ending{}, false, nil
 	if len(s.VolumeLayers) == 0 {
 		s.VolumeLayers = nil
 	}
-	plainVolume := s.Volume == nil || !s.Volume.onDisk && s.Volume.annex == nil && s.Volume.layered == nil
-	return shared, s.Reusable && s.Owner != "" && plainVolume && !s.Limits.anyIO() && reflect.DeepEqual(&s, &shared)
+	s.Owner, s.RootFS, s.Network, s.Limits, s.Volume = "", "", "", Limits{}, nil
+	s.ID, s.Command, s.Env, s.WorkDir, s.Stdin, s.StdinFile = "", nil, nil, "", nil, nil
+	s.Deadline, s.Ending, s.TolerateLimits, s.Reusable, s.Parked = nil, Ending{}, false, false, nil
+	return shared, reflect.ValueOf(s).IsZero()
 }
 
 // beginSeries leaves c.series nil if the init cannot serve another attempt.
@@ -66,7 +78,7 @@ func (r *series) open(c *initProcess) (err error) {
 	if r.namespaces, err = traces.Inspect(linux.PIDOf(c.pidfd)); err != nil {
 		return err
 	}
-	if v := r.spec.Volume; v != nil {
+	if v := r.spec.volume; v != nil {
 		if r.volume, err = traces.OpenDirectory(v.root, volumeFilesMode, v.empty); err != nil {
 			return err
 		}
@@ -176,7 +188,7 @@ var errUnfit = errors.New("the parked sandbox has ended, or is of another kind")
 
 func (s *Sandbox) handOver(c *initProcess, spec Spec, task []byte) error {
 	shared, ok := spec.sharedPart()
-	if !ok || c.rt != s.rt || !reflect.DeepEqual(&shared, &c.series.spec) {
+	if !ok || c.rt != s.rt || shared != c.series.spec {
 		return errUnfit
 	}
 	if s.rt.off&protocol.CtlResetFence == 0 && !c.fence.passTo(spec.Deadline, func() { s.force(c.l) }) {
@@ -185,7 +197,7 @@ func (s *Sandbox) handOver(c *initProcess, spec Spec, task []byte) error {
 	if err := stdio.FillStdin(c.stdin, spec.Stdin); err != nil {
 		return err
 	}
-	if spec.Volume != nil {
+	if spec.Volume != nil && !c.series.volume.ChownFiles(c.who.host.ids()) {
 		if err := spec.Volume.handOver(volumeFiles, c.who.host); err != nil {
 			return err
 		}

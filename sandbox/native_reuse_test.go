@@ -106,7 +106,10 @@ func TestReuseGivesEachTaskItsOwnCommandAndStreams(t *testing.T) {
 	for i := range 20 {
 		a.common.Env, a.common.Stdin = []string{fmt.Sprintf("V%d=set", i)}, fmt.Append(nil, "in", i)
 		mustDo(t, a.common.Volume.Root().WriteFile("input", []byte("input"), 0o600))
-		o := a.runAgain(fmt.Sprintf("cat; env | grep ^V >/dev/stderr; cat /work/input; ls /proc/self/fd; exit %d", i))
+		if i%2 == 1 {
+			mustDo(t, a.common.Volume.Root().MkdirAll("dir/below", 0o700))
+		}
+		o := a.runAgain(fmt.Sprintf("find /work ! -uid 1000; cat; env | grep ^V >/dev/stderr; cat /work/input; ls /proc/self/fd; exit %d", i))
 		wantExit(t, o, i)
 		if o.stdout != fmt.Sprintf("in%dinput0\n1\n2\n3\n", i) || o.stderr != fmt.Sprintf("V%d=set\n", i) {
 			t.Fatalf("task %d: %s", i, o)

@@ -54,7 +54,7 @@ func openOutput(name string, user User) (r, w *os.File, err error) {
 		return nil, nil, fmt.Errorf("make a pipe for %s: %w", name, err)
 	}
 	w = os.NewFile(uintptr(p[1]), name)
-	err = unix.SetNonblock(p[0], true)
+	_, err = unix.FcntlInt(uintptr(p[0]), unix.F_SETFL, unix.O_NONBLOCK)
 	if err == nil {
 		// Programs open /dev/stderr: the pipe must belong to them.
 		err = unix.Fchown(p[1], int(user.UID), int(user.GID))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"reflect"
 	"strings"
 	"sync"
 	"time"
@@ -53,8 +54,8 @@ var OutputNames = [2]string{"stdout", "stderr"}
 // Same says whether both outputs go to one writer: then one pipe keeps their
 // order, and one goroutine writes.
 func Same(a, b io.Writer) (equal bool) {
-	defer func() { _ = recover() }() // comparing uncomparable types panics
-	return a != nil && a == b
+	defer func() { _ = recover() }() // a comparable type may hold a value that is not
+	return a != nil && reflect.TypeOf(a).Comparable() && a == b
 }
 
 // Run copies until Finish has been there and the pipe's end is closed. After the writer failed it goes on

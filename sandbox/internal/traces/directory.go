@@ -91,10 +91,7 @@ func (d *Directory) removeAll() error {
 	if space.OfFile(d.file).Files > maxRemovedFiles {
 		return errors.New("too many files")
 	}
-	if _, err := d.file.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	names, err := d.file.Readdirnames(-1)
+	names, err := d.names()
 	if err != nil {
 		return err
 	}
@@ -108,6 +105,28 @@ func (d *Directory) removeAll() error {
 		}
 	}
 	return nil
+}
+
+func (d *Directory) names() ([]string, error) {
+	if _, err := d.file.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	return d.file.Readdirnames(-1)
+}
+
+// ChownFiles is a shortcut for giving the next task its inputs. It reports false if there
+// is a directory among them, or after an error.
+func (d *Directory) ChownFiles(uid, gid int) bool {
+	const linksWithoutChildren = 2
+	var st unix.Stat_t
+	if unix.Fstat(d.fd, &st) != nil || st.Nlink != linksWithoutChildren {
+		return false
+	}
+	names, err := d.names()
+	for _, name := range names {
+		err = errors.Join(err, unix.Fchownat(d.fd, name, uid, gid, unix.AT_SYMLINK_NOFOLLOW))
+	}
+	return err == nil
 }
 
 // Close does not close the root that OpenDirectory was given.
