@@ -50,6 +50,7 @@ func (s *Sandboxes) Executor(hooks []attempt.Hook, features func() *feature.Host
 
 // Start starts an attempt's command.
 func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.Writer) (worker.Sandbox, error) {
+	growStack(0)
 	s, offer := run.Spec, e.offer()
 	maxCPUMillis := min(int64(s.MaxCPUMillis), offer.Capacity.CPUMillis) // no sandbox gets more, even of idle CPUs
 	spec := sandbox.Spec{
@@ -99,6 +100,15 @@ func (e executor) Start(ctx context.Context, run worker.Run, stdout, stderr io.W
 		return e.Start(ctx, run, stdout, stderr)
 	}
 	return sb, err
+}
+
+// growStack gives a new goroutine the stack that an attempt needs. Otherwise that is doubled
+// several times, each time with more frames to copy.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [16 << 10]byte
+	return frame[i]
 }
 
 // endingOf says what follows the exit of a task's command. A workspace has none.
