@@ -21,7 +21,7 @@
 //
 // What they share is in three more packages: protocol has their messages, layout the paths and
 // default limits that a task sees, and linux the helpers for system calls. The packages broker,
-// netns, loopfs and etcfiles run in the node.
+// netns, loopfs, etcfiles, stdio and traces run in the node.
 //
 // # Areas
 //
@@ -32,7 +32,7 @@
 //	child     the dispatch to the other processes
 //	selftest  Prove, Examine, and the trial of volumes
 //	gvisor    GVisor and Guest
-//	native    Runtime, Sandbox, Process, and the pool of inits
+//	native    Runtime, Sandbox, Process, Parked, and the pool of inits
 //	run       what follows a running sandbox of either runtime: streams, memory, time limits
 //	machine   what both runtimes need of the host: cgroups, the launcher, deadlines
 //	net       Gateway, and a member's Interface
@@ -64,8 +64,8 @@
 // one goroutine per output, which ends within a second of the sandbox.
 //
 // A pool keeps some inits ready, as many as were lately asked for at a time
-// (Config.Warm to Config.WarmMax), with the limits of the last task. Each serves
-// one attempt: other limits are set, grants attached and the size of /tmp changed
+// (Config.Warm to Config.WarmMax), with the limits of the last task. None has
+// had a task: other limits are set, grants attached and the size of /tmp changed
 // when the task comes. Where the pool is empty, or fails, or a grant is writable
 // outside of /tmp, the same code runs cold. While tasks have secrets, one more
 // init waits with an empty file system for them.
@@ -73,7 +73,11 @@
 // The scratch folder, if it is to be kept, is read when nothing of the attempt runs
 // any more, and before its result is out (run_keep.go).
 //
-// Three things outlive an attempt, because the kernel takes longest to make and to
+// With Spec.Reusable, an init that is left alone prepares for another task instead of ending. Park then
+// checks or resets all that a task can leave (package traces). The next attempt gets the init, with new
+// streams, only for the same owner, limits, image and Volume (native_reuse.go).
+//
+// Otherwise three things outlive an attempt, because the kernel takes longest to make and to
 // remove them: the files that show its CPUs (machine_sysview.go) and, for its owner alone, its cgroups
 // (cgroup.Manager.Release) and a network namespace in which nothing happened (native_netreuse.go).
 //
@@ -128,9 +132,11 @@
 //     afterwards only descriptors are used.
 //   - After Wait no process of the task is left, except killed ones that are stuck in a
 //     grant (native_stuck.go), and no goroutine holds its
-//     streams. Its init and mounts go a moment later, and its cgroups go or are
+//     streams. Unless they are parked, its init and mounts go a moment later, and its cgroups go or are
 //     another's; Close waits. The command writes to the host's disk only in its
 //     writable grants and its Volume. The node adds temporary mount points beside a RootFS.
+//   - An attempt that has ended cannot reach its init's next one, nor can its Deadline. The
+//     next Deadline is in force before the task is handed over.
 //   - A network namespace has no interface but lo and a member's TUN device. What leaves it is passed on by
 //     whoever holds the sockets of Spec.Proxy, a Gateway or an Interface; then it is not used again.
 //   - What cannot be enforced makes Start fail. Three layers that stand behind

@@ -28,7 +28,7 @@ const (
 )
 
 // Result is how one attempt ended. When it is out, no process, mount, cgroup
-// or descriptor of the attempt is left.
+// or descriptor of the attempt is left, except for Sandbox.Park.
 type Result struct {
 	ExitCode int       // of the command; -1 when it did not exit by itself
 	Signal   string    // for example "SIGKILL"; empty when it exited by itself

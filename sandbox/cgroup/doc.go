@@ -15,7 +15,8 @@
 //
 // On v1, where an attempt needs a group in each of four hierarchies or so, a
 // group whose processes are gone serves another attempt, if its counters can be
-// set back: reuse.go.
+// set back: reuse.go. On both versions, a Series lets the tasks of one sandbox take
+// turns in its group, each with its own peak, CPU time and quota.
 //
 // Invariants: existing groups are never changed, but for that and for enabling controllers
 // for children on v2; every directory made here is named after the parent's

@@ -39,6 +39,9 @@ func newHost(t *testing.T) *host {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("needs root")
 	}
+	if !canResetPeak() {
+		t.Skip("cgroup v2 cannot reset memory.peak before Linux 6.12")
+	}
 	runtime, err := sandbox.New(sandbox.Config{CgroupParent: fmt.Sprint("test-reuse-", os.Getpid())})
 	if err != nil {
 		t.Fatal(err)
@@ -51,6 +54,14 @@ func newHost(t *testing.T) *host {
 		}
 	})
 	return h
+}
+
+func canResetPeak() bool {
+	var major, minor int
+	release, _ := os.ReadFile("/proc/sys/kernel/osrelease")
+	_, _ = fmt.Sscanf(string(release), "%d.%d", &major, &minor)
+	_, err := os.Stat("/sys/fs/cgroup/memory/memory.usage_in_bytes")
+	return err == nil || major > 6 || major == 6 && minor >= 12
 }
 
 // run reports whether the attempt got a parked sandbox.
