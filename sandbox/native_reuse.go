@@ -260,7 +260,9 @@ func (p *Parked) dispose() {
 		defer c.rt.wg.Done()
 		c.fence.remove()
 		c.releaseCPU()
-		c.group.KillAll() // it also thaws what a launcher has frozen before it died
+		if !c.l.alive() {
+			c.group.KillAll() // on cgroup v1, what it has frozen cannot die with it
+		}
 		c.dispose()
 	}()
 }

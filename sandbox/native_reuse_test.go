@@ -503,6 +503,14 @@ func TestReuseAfterTheLastDeadlineStartsANewSandbox(t *testing.T) {
 	}
 }
 
+func TestReuseClosesAFrozenSandboxWithoutItsLauncher(t *testing.T) {
+	a := newArray(t, 0)
+	a.common.Deadline = deadlineIn(a.r, true, time.Hour)
+	a.run("true")
+	suspend(t, a.last, a.common.Deadline)
+	mustDo(t, a.last.l.proc.Kill(), a.r.Close())
+}
+
 // BenchmarkReuse reports the CPU time of this process, and that of the sandbox with its command.
 func BenchmarkReuse(b *testing.B) {
 	r := testRuntime(b, 0)
