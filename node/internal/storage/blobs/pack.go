@@ -50,7 +50,7 @@ func (s *Store) putPack(ctx context.Context, caller *attempt.Task, list []smallO
 		return nil, err
 	}
 	for _, span := range spans {
-		files, _ := state.FilesOf(namespace, span.Task)
+		files, _ := fsm.StoredFiles.Get(state, fsm.TaskFiles{Namespace: namespace, Task: span.Task}.Key()) // FilesOf hides an early task's
 		if files.Attempt == span.Attempt && files.Outputs == span.Digest {
 			recorded = append(recorded, attempt.Ref{Task: span.Task, Attempt: span.Attempt})
 		}
