@@ -47,6 +47,9 @@ var CmdAssignEarly = DefineCommand(181, "assign_early", EarlyLevel, func(tx *Tx,
 	if c.Recall {
 		tx.recallEarly()
 	}
+	if AwaitedChunks.Len(tx) > 0 { // after a restore, the leader checks each task's content before it starts
+		return r
+	}
 	workers := 0
 	for _, n := range tx.nodeOrder {
 		if tx.takesTasks(n) {

@@ -235,6 +235,7 @@ func TestEarlyTasksStayWithinTheirShare(t *testing.T) {
 		"a closed node":      {func(r *rig) { r.ok(CmdCloseNode, CloseNode{Node: "w", Closed: true}) }, 0},
 		"a full quota":       {func(r *rig) { r.setQuota(DefaultNamespace, Quota{CPUMillis: batchCPUMillis}) }, 5},
 		"an exceeded quota":  {func(r *rig) { r.assign(2, 1, "w"); r.setQuota(DefaultNamespace, Quota{CPUMillis: batchCPUMillis}) }, 0},
+		"missing content":    {func(r *rig) { AwaitedChunks.Put(r.s.m, AwaitedChunk{Key: "a"}) }, 0},
 		"nothing running":    {func(r *rig) { r.reportAll(successOf(1, 0)) }, 0},
 		"up to a different":  {func(r *rig) { r.ok(CmdUpdateTask, UpdateTask{ID: 5, RunTimeout: time.Minute}) }, 3},
 	} {
