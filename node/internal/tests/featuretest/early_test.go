@@ -30,7 +30,7 @@ func TestShortTasksSharePacksWithoutABatch(t *testing.T) {
 			if b, _ := fsm.Blobs.Get(secretHost(n).State, "default/"+task.Outputs.Digest); b.Pack != "" {
 				packs[b.Pack]++
 			}
-			log, err := n.Admin.Logs(ctx, task.ID, client.LogOptions{})
+			log, err := n.Admin.Output(ctx, task.ID, client.OutputOptions{})
 			secretOK(t, err)
 			text, _ := io.ReadAll(log)
 			log.Close()
