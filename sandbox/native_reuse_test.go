@@ -288,12 +288,12 @@ func TestReuseFreesTheVolumeBeforeItLooksAtMemory(t *testing.T) {
 	}
 }
 
-const compute = "i=0; while [ $i -lt 100000 ]; do i=$((i + 1)); done"
+const compute = "timeout 1 sh -c 'while :; do :; done'"
 
 func TestReuseCountsCPUTimeForEachTask(t *testing.T) {
 	withAndWithout(t, protocol.CtlResetCPUTime, func(t *testing.T, off protocol.Control) bool {
 		a := newArray(t, off)
-		a.common.Limits.CPUMillis = 250
+		a.common.Limits.CPUMillis = 100
 		first, next := a.run(compute).Usage, a.runAgain("true").Usage
 		if first.Throttled == 0 || next.CPU <= 0 {
 			t.Fatalf("%+v, then %+v", first, next)
