@@ -50,6 +50,11 @@ type Series struct {
 
 // NewSeries must precede the group's first task. It fails on v2 before Linux 6.12, which cannot reset a peak.
 func (m *Manager) NewSeries(g *Group) (*Series, error) {
+	if d := g.dirOf(Memory); d.version == 2 {
+		if info, err := os.Stat(filepath.Join(d.path, peakV2)); err != nil || info.Mode()&0o200 == 0 {
+			return nil, errors.New("this kernel cannot reset " + peakV2)
+		}
+	}
 	inotify, err := m.openInotify()
 	if err != nil {
 		return nil, err
