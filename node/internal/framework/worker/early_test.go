@@ -125,6 +125,22 @@ func TestReportedReservationStartsNoEarlyAttempt(t *testing.T) {
 	})
 }
 
+// An update of its job can give a task other limits than its siblings have.
+func TestEarlyAttemptTakesNoSmallerReservation(t *testing.T) {
+	larger, err := fsm.Marshal(fsm.Spec{Command: []string{"true"}, Shape: fsm.Shape{CPUMillis: 200, Step: fsm.StepRef{Job: 1}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	play(t, runsMillis(10), func(t *testing.T, l *leader) {
+		l.accept()
+		l.welcome()
+		l.assignStep(0, 1, 1)
+		l.say(&protocol.Assign{Items: []protocol.Assignment{{Key: key(2, 1), Spec: larger, Ticket: 7}}})
+		l.answer(l.wantReport(10*time.Millisecond, "t1"))
+		l.wantReport(90*time.Millisecond, "t2@7")
+	})
+}
+
 func TestNextSessionHearsOfTheSameSuccessor(t *testing.T) {
 	play(t, runsMillis(10, 150, 5000), func(t *testing.T, l *leader) {
 		l.beginArray(5)
