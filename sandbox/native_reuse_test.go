@@ -42,7 +42,6 @@ func newArray(t *testing.T, off protocol.Control) *array {
 
 func newStrictArray(t *testing.T, off protocol.Control) *array {
 	t.Helper()
-	suite.Mark(t, suite.CgroupV2)
 	needRoot(t)
 	if host := readHostFacts(); host.controllers[cgroup.Memory].Version == 2 && !host.atLeast(6, 12) {
 		t.Skip("this kernel cannot reset memory.peak")
@@ -101,6 +100,7 @@ func withAndWithout(t *testing.T, control protocol.Control, test func(t *testing
 }
 
 func TestReuseGivesEachTaskItsOwnCommandAndStreams(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	a := newArray(t, 0).withVolume()
 	a.run("true")
 	for i := range 20 {
@@ -122,6 +122,7 @@ func TestReuseGivesEachTaskItsOwnCommandAndStreams(t *testing.T) {
 
 // guards P7
 func TestReuseLeavesNoTrace(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	const file, attribute = protocol.CtlLeftFile, protocol.CtlLeftAttribute
 	controls := map[string]protocol.Control{
 		"a file in its volume": protocol.CtlResetFiles | file, "a directory in its volume": protocol.CtlResetFiles | file,
@@ -163,6 +164,7 @@ func TestReuseLeavesNoTrace(t *testing.T) {
 }
 
 func TestReuseSelfTestFindsPlantedBugs(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	for want, off := range map[string]protocol.Control{
 		"find a file in its volume":         protocol.CtlResetFiles | protocol.CtlLeftFile,
 		"find its volume's mode":            protocol.CtlResetMode,
@@ -185,6 +187,7 @@ func TestReuseSelfTestFindsPlantedBugs(t *testing.T) {
 
 // The kernel soon collects a socket that is only in flight, so here the test holds one.
 func TestReuseNoticesASocket(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	withAndWithout(t, protocol.CtlLeftSocket, func(t *testing.T, off protocol.Control) bool {
 		a := newArray(t, off)
 		s, _, _ := a.start("true")
@@ -203,6 +206,7 @@ func TestReuseNoticesASocket(t *testing.T) {
 }
 
 func TestReuseReplacesAChangedPipe(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	for _, keepsPipe := range []bool{false, true} {
 		a := newArray(t, 0)
 		s, _, _ := a.start("chmod 444 /dev/stdout")
@@ -223,6 +227,7 @@ func TestReuseReplacesAChangedPipe(t *testing.T) {
 }
 
 func TestReuseResetsTimes(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	withAndWithout(t, protocol.CtlResetTimes, func(t *testing.T, off protocol.Control) bool {
 		const places = "/tmp /dev/shm /dev/pts/ptmx"
 		a := newArray(t, off)
@@ -240,6 +245,7 @@ func TestReuseResetsTimes(t *testing.T) {
 }
 
 func TestReuseGivesANewBootID(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	withAndWithout(t, protocol.CtlResetBootID, func(t *testing.T, off protocol.Control) bool {
 		a := newArray(t, off)
 		return a.run("cat "+layout.BootIDPath).stdout == a.runAgain("cat "+layout.BootIDPath).stdout
@@ -249,6 +255,7 @@ func TestReuseGivesANewBootID(t *testing.T) {
 const takeMemory = "dd if=/dev/zero of=/dev/null bs=64M count=1"
 
 func TestReuseResetsThePeakOfMemory(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	withAndWithout(t, protocol.CtlResetPeak, func(t *testing.T, off protocol.Control) bool {
 		a := newArray(t, off)
 		a.run("true")
@@ -260,6 +267,7 @@ func TestReuseResetsThePeakOfMemory(t *testing.T) {
 }
 
 func TestReuseNoticesThePageCache(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	withAndWithout(t, protocol.CtlLeftMemory, func(t *testing.T, off protocol.Control) bool {
 		a := newStrictArray(t, off)
 		file, err := os.Create(diskDir(t) + "/cold")
@@ -278,6 +286,7 @@ func TestReuseNoticesThePageCache(t *testing.T) {
 }
 
 func TestReuseFreesTheVolumeBeforeItLooksAtMemory(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	a := newStrictArray(t, 0).withVolume()
 	eventually(t, "a sandbox is parked", func() bool {
 		wantExit(t, a.run("head -c 16M /dev/zero >/work/output"), 0)
@@ -291,6 +300,7 @@ func TestReuseFreesTheVolumeBeforeItLooksAtMemory(t *testing.T) {
 const compute = "timeout 1 sh -c 'while :; do :; done'"
 
 func TestReuseCountsCPUTimeForEachTask(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	withAndWithout(t, protocol.CtlResetCPUTime, func(t *testing.T, off protocol.Control) bool {
 		a := newArray(t, off)
 		a.common.Limits.CPUMillis = 100
@@ -304,6 +314,7 @@ func TestReuseCountsCPUTimeForEachTask(t *testing.T) {
 
 // A write to the quota clears the debt: see debt_test.go for why this looks at the file.
 func TestReuseClearsTheDebtOfCPUTime(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	withAndWithout(t, protocol.CtlResetQuota, func(t *testing.T, off protocol.Control) bool {
 		a := newArray(t, off)
 		s, _, _ := a.start("true")
@@ -319,6 +330,7 @@ func TestReuseClearsTheDebtOfCPUTime(t *testing.T) {
 }
 
 func TestReuseEndsAtALimit(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	for name, script := range map[string]string{"memory": takeMemory, "processes": "(true | true); wait"} {
 		t.Run(name, func(t *testing.T) {
 			withAndWithout(t, protocol.CtlLeftLimit, func(t *testing.T, off protocol.Control) bool {
@@ -336,6 +348,7 @@ func TestReuseEndsAtALimit(t *testing.T) {
 }
 
 func TestReuseShowsNoTotalsOfOtherTasks(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	const readTotals = "cat /sys/fs/cgroup/cpu.stat || cat /sys/fs/cgroup/cpu/cpu.stat"
 	withAndWithout(t, protocol.CtlLeftReader, func(t *testing.T, off protocol.Control) bool {
 		a := newArray(t, off)
@@ -350,6 +363,7 @@ func TestReuseShowsNoTotalsOfOtherTasks(t *testing.T) {
 }
 
 func TestReuseEndsWhenTheNodeReachesIn(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	withAndWithout(t, protocol.CtlLeftNodeCall, func(t *testing.T, off protocol.Control) bool {
 		a := newArray(t, off|protocol.CtlLeftSocket)
 		a.run("getent ahosts localhost") // getaddrinfo asks the node for a netlink socket
@@ -383,6 +397,7 @@ func TestReuseEndsWhenTheNodeReachesIn(t *testing.T) {
 }
 
 func TestReuseIsOutOfTheLastAttemptsReach(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	a := newArray(t, 0)
 	a.run("true")
 	old := a.last
@@ -403,6 +418,7 @@ func TestReuseIsOutOfTheLastAttemptsReach(t *testing.T) {
 }
 
 func TestReuseNeedsTheSameSpec(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	for name, change := range map[string]func(*array){
 		"owner":    func(a *array) { a.common.Owner = "bob" },
 		"memory":   func(a *array) { a.common.Limits.MemoryBytes = 64 * mib },
@@ -420,6 +436,7 @@ func TestReuseNeedsTheSameSpec(t *testing.T) {
 }
 
 func TestReuseIsOnlyForPlainSandboxes(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	for name, spec := range map[string]Spec{
 		"mount": {Mounts: []Mount{{Source: "/usr", Target: "/mnt"}}}, "secret": {Secrets: []Secret{{Name: "a"}}}, "scratch": {Scratch: &Scratch{}},
 		"devices": {Devices: &Devices{}}, "account": {Account: &HostAccount{}}, "member": {Member: &Member{}}, "overlay": {Overlay: &Overlay{}},
@@ -439,6 +456,7 @@ func TestReuseIsOnlyForPlainSandboxes(t *testing.T) {
 }
 
 func TestReuseOfADeadSandboxStartsANewOne(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	for name, kill := range map[string]func(*initProcess){
 		"init":     func(c *initProcess) { _ = linux.SignalFD(c.pidfd, unix.SIGKILL, 0) },
 		"command":  func(c *initProcess) { _ = linux.SignalFD(c.command, unix.SIGKILL, 0) },
@@ -463,6 +481,7 @@ func deadlineIn(r *Runtime, suspend bool, d time.Duration) *Deadline {
 
 // guards P3
 func TestReuseEnforcesTheNextDeadlineFirst(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	withAndWithout(t, protocol.CtlResetFence, func(t *testing.T, off protocol.Control) bool {
 		a := newArray(t, off)
 		old := deadlineIn(a.r, true, time.Hour)
@@ -488,6 +507,7 @@ func TestReuseEnforcesTheNextDeadlineFirst(t *testing.T) {
 
 // guards P3
 func TestReuseAfterTheLastDeadlineStartsANewSandbox(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	for _, suspend := range []bool{false, true} {
 		a := newArray(t, 0)
 		old := deadlineIn(a.r, suspend, time.Hour)
@@ -504,6 +524,7 @@ func TestReuseAfterTheLastDeadlineStartsANewSandbox(t *testing.T) {
 }
 
 func TestReuseClosesAFrozenSandboxWithoutItsLauncher(t *testing.T) {
+	suite.Mark(t, suite.CgroupV2)
 	a := newArray(t, 0)
 	a.common.Deadline = deadlineIn(a.r, true, time.Hour)
 	a.run("true")
