@@ -114,6 +114,7 @@ func (m *Mux) clientTLS(class Class, want string) (*tls.Config, error) {
 
 func (m *Mux) diallerTLS(proto, want string, mutual bool) (*tls.Config, error) {
 	c := m.baseTLS(proto)
+	c.CurvePreferences = []tls.CurveID{tls.X25519MLKEM768, tls.X25519} // by default Go also computes a P-384 share, which no node uses
 	if c.RootCAs = m.cfg.Roots(); c.RootCAs == nil {
 		return nil, ErrNoRoots
 	}
