@@ -128,6 +128,11 @@ func (s *State) Waiters() (list []Waiters) {
 	for _, c := range s.m.viewClaims() {
 		list = append(list, Waiters{Account: Account{NamespaceName(c.Shape.Namespace), c.Owner}, Queued: 1})
 	}
+	for _, n := range s.m.nodeOrder {
+		for t := n.early.head; t != nil; t = t.next {
+			list = append(list, Waiters{Account: Account{NamespaceName(t.shape.Namespace), t.owner.name}, Queued: 1})
+		}
+	}
 	s.mu.RUnlock()
 	for a := range activeJobs.Scan(s, "", "") {
 		j, _ := Jobs.Get(s, a.ID.Key())

@@ -77,6 +77,13 @@ func TestEarlyTaskLooksQueuedUntilItHasAReservation(t *testing.T) {
 	r.reload()
 	r.wantShown(1)
 	r.wantNeverStarted(2, Queued)
+	waiting := 0
+	for _, w := range r.s.Waiters() {
+		waiting += w.Queued
+	}
+	if waiting != 9 {
+		t.Errorf("%d tasks wait in the queue, want 9", waiting)
+	}
 	if v := r.task(2).Assigned(); v.State != Running || v.Attempt != 1 || v.Node != "w" || len(r.s.Running("w")) != 4 {
 		t.Fatalf("its worker has %+v", v)
 	}
