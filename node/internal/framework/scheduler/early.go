@@ -107,16 +107,11 @@ func (e *earlyPlanner) plan(reports []*ends, round *planner) (c fsm.AssignEarly,
 			sites = append(sites, site)
 		}
 	}
-	for _, ended := range reports {
-		for i := range ended.report.Reports {
-			r := &ended.report.Reports[i]
-			step := e.observe(r, round.now)
-			if r.Next != 0 && !e.contested {
-				add(ended.report.Node, step)
-			}
+	for _, site := range e.observeAll(reports, round.now) {
+		if !e.contested {
+			add(site.Node, site.Step)
 		}
 	}
-	e.prune(round.now)
 	if e.recall {
 		e.recall = false
 		clear(e.paces)
@@ -136,6 +131,26 @@ func (e *earlyPlanner) plan(reports []*ends, round *planner) (c fsm.AssignEarly,
 		}
 	}
 	return c, len(c.Shares) > 0
+}
+
+// observeAll returns where early tasks have taken over reservations.
+func (e *earlyPlanner) observeAll(reports []*ends, now int64) (sites []fsm.EarlyShare) {
+	for _, ended := range reports {
+		for i := range ended.report.Reports {
+			r := &ended.report.Reports[i]
+			step := e.observe(r, now)
+			if r.Next != 0 {
+				sites = append(sites, fsm.EarlyShare{Node: ended.report.Node, Step: step})
+			}
+		}
+	}
+	e.prune(now)
+	return sites
+}
+
+func returnsEarlyTasks(reports []*ends) bool {
+	isReturn := func(r fsm.AttemptReport) bool { return r.Ticket != 0 }
+	return slices.ContainsFunc(reports, func(e *ends) bool { return slices.ContainsFunc(e.report.Reports, isReturn) })
 }
 
 // observe adds a report to the pace of its step, and returns that step.

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -203,6 +204,9 @@ func (l *Loop) Run(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
+			if errors.Is(err, errPlanOutdated) {
+				continue
+			}
 			l.metrics.failures.Inc()
 			pause := pauses.Duration()
 			l.cfg.Logger.Debug("assignments were not committed, trying again", "error", err, "after", pause)
@@ -273,6 +277,9 @@ func (l *Loop) nextTick() (due bool, wait time.Duration) {
 // errNoEffect means that a round was committed and changed nothing.
 var errNoEffect = errors.New("the round had no effect on the state")
 
+// errPlanOutdated means that only a round's reports were committed, because they have put tasks before those of its plan.
+var errPlanOutdated = errors.New("early tasks have come back")
+
 // propose commits the reports that wait, then a tick if one is due, then a plan, then early tasks.
 func (l *Loop) propose(ctx context.Context, round *planner, tick bool, early *earlyPlanner) error {
 	plan := round.plan
@@ -309,6 +316,11 @@ func (l *Loop) propose(ctx context.Context, round *planner, tick bool, early *ea
 	commands = append(commands, starts...)
 	planned := len(commands)
 	reports := l.joining.take()
+	if len(plan) > 0 && returnsEarlyTasks(reports) {
+		early.observeAll(reports, round.now)
+		_, err := l.commit(ctx, reports, nil)
+		return cmp.Or(err, errPlanOutdated)
+	}
 	recalls := early.recall
 	if ahead, some := early.plan(reports, round); some {
 		command, err := fsm.NewCommand(fsm.CmdAssignEarly, fsm.RequestID{}, "", ahead)

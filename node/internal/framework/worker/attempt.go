@@ -199,6 +199,10 @@ func (w *Worker) assign(s *session, item *protocol.Assignment) {
 	a.priority = spec.Shape.Priority
 	a.updates = make(chan struct{}, 1)
 	w.joinBatch(a, item.Follows)
+	if a.ticket != 0 && w.isReturningSiblings(a) {
+		w.giveBack(a, "the tasks before it have gone back")
+		return
+	}
 	if !w.capacity.covers(a.demand()) {
 		w.endTooLarge(a)
 		return
@@ -251,7 +255,7 @@ func (w *Worker) supersede(a *attempt, graceful bool) {
 		w.unqueue(a)
 		w.finish(a, fsm.AttemptResult{Reason: fsm.EndCancelled, Message: forcedMessage(fsm.EndCancelled)})
 	case running:
-		if !graceful && !a.superseded {
+		if !graceful && !a.superseded && a.ticket == 0 {
 			w.cfg.Logger.Warn("killing an attempt that the leader has given up", "task", a.key.Task, "attempt", a.key.Attempt, "suspended", a.suspended)
 		}
 		a.superseded = true

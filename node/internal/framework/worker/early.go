@@ -105,6 +105,16 @@ func (w *Worker) noteReturn(a *attempt) {
 	w.started.undo(a.key)
 }
 
+// isReturningSiblings reports whether an attempt would overtake some that are on their way back.
+func (w *Worker) isReturningSiblings(a *attempt) bool {
+	for _, returned := range w.returned {
+		if returned.isSiblingOf(a) {
+			return true
+		}
+	}
+	return false
+}
+
 // returnEarly gives back the waiting early attempts that match.
 func (w *Worker) returnEarly(why string, match func(*attempt) bool) {
 	for _, a := range w.queue {

@@ -109,7 +109,10 @@ func TestEarlyAttemptsDoNotKeepTheirReservationForLong(t *testing.T) {
 func TestFailureReturnsEarlyAttempts(t *testing.T) {
 	play(t, runsMillis(10, -10, 10), func(t *testing.T, l *leader) {
 		l.beginArray(4)
-		l.wantReport(20*time.Millisecond, "t1", "t3@7", "t4@7", "t2")
+		failure := l.wantReport(20*time.Millisecond, "t1", "t3@7", "t4@7", "t2")
+		l.assignStep(8, 5, 5)
+		l.answer(failure)
+		l.wantReport(0, "t5@8")
 	})
 }
 
@@ -181,8 +184,9 @@ func TestEarlyAttemptStartsWhileOutputsAreStored(t *testing.T) {
 	}
 	play(t, script, func(t *testing.T, l *leader) {
 		l.beginArray(9)
-		l.answer(l.wantReport(100*time.Millisecond, "t1>t4"))
+		l.answer(l.wantReport(105*time.Millisecond, "t1>t4")) // it waits 5 ms for its siblings
 		l.wantReport(30*time.Millisecond, "t2")
+		time.Sleep(time.Minute) // until the deliveries have ended
 	})
 }
 

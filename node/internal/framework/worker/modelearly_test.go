@@ -1,6 +1,7 @@
 package worker_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -79,6 +80,18 @@ func TestEarlyTaskScenarios(t *testing.T) {
 			for i, key := range w.order {
 				if key != (protocol.Key{Task: w.order[0].Task + fsm.TaskID(i), Attempt: 1}) {
 					w.t.Fatalf("start %d was %v", i, key)
+				}
+			}
+		}},
+		{"the slots of a node keep the order after failures", []machine{{cpus: 4}}, func(w *world) {
+			failing := instant
+			failing.failsEvery = 150
+			w.submitArray(failing, 1000, 0)
+			w.expect(time.Minute, w.pendingWork)
+			firsts := slices.DeleteFunc(slices.Clone(w.order), func(key protocol.Key) bool { return key.Attempt > 1 })
+			for i, key := range firsts {
+				if ahead := int(key.Task-firsts[0].Task) - i; ahead > 8 {
+					w.t.Fatalf("%v has overtaken %d tasks", key, ahead)
 				}
 			}
 		}},

@@ -55,6 +55,7 @@ type program struct {
 	resumes     bool
 	preemptible bool
 	gang        uint8 // its members, if it is a gang
+	failsEvery  int   // every so many elements fail once
 	slowEvery   int   // every so many elements run for slowRun
 }
 
@@ -263,6 +264,9 @@ func (w *world) begin(run worker.Run) {
 		c.position = run.Spec.Element.Position
 	}
 	script := workertest.Script{Runs: p.runs, Exit: worker.Exit{Reason: fsm.EndExit}}
+	if p.failsEvery > 0 && (c.position+1)%p.failsEvery == 0 && len(w.starts[c]) == 0 {
+		script.Exit.Code = 1
+	}
 	if p.slowEvery > 0 && (c.position+1)%p.slowEvery == 0 {
 		script.Runs = slowRun
 	}

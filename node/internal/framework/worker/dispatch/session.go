@@ -47,7 +47,8 @@ type session struct {
 
 	mu      sync.Mutex
 	changes []fsm.Change
-	answers []any            // Renewed and Reported
+	answers []any // Renewed
+	settled *protocol.Reported
 	refuse  *protocol.Refuse // the last message; set once
 	closing *time.Timer      // closes the stream after refuse, whether it went out or not
 }
@@ -73,6 +74,14 @@ func (s *session) notify(changes []fsm.Change) {
 func (s *session) answer(message any) {
 	s.mu.Lock()
 	s.answers = append(s.answers, message)
+	s.mu.Unlock()
+	s.poke()
+}
+
+// answerReport follows the changes of the report's commit.
+func (s *session) answerReport(message *protocol.Reported) {
+	s.mu.Lock()
+	s.settled = message
 	s.mu.Unlock()
 	s.poke()
 }
@@ -317,11 +326,11 @@ func (s *session) report(ctx context.Context) {
 		case m := <-s.reports:
 			if err := s.commit(ctx, m.Reports); err != nil {
 				s.hub.cfg.Logger.Debug("a report was not committed, the worker will repeat it", "node", s.peer, "error", err)
-				s.answer(&protocol.Reported{Seq: m.Seq, Retry: true})
+				s.answerReport(&protocol.Reported{Seq: m.Seq, Retry: true})
 				continue
 			}
 			s.hub.metrics.reports.Add(float64(len(m.Reports)))
-			s.answer(&protocol.Reported{Seq: m.Seq})
+			s.answerReport(&protocol.Reported{Seq: m.Seq})
 		}
 	}
 }

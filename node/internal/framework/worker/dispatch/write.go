@@ -21,8 +21,8 @@ func (s *session) write(ctx context.Context) {
 		case <-s.work:
 		}
 		s.mu.Lock()
-		changes, refuse := s.changes, s.refuse
-		s.changes = nil
+		changes, settled, refuse := s.changes, s.settled, s.refuse
+		s.changes, s.settled = nil, nil
 		s.mu.Unlock()
 
 		if s.sendAnswers() != nil { // first: a lease may hang on one
@@ -30,6 +30,10 @@ func (s *session) write(ctx context.Context) {
 		}
 		if refuse == nil {
 			refuse = s.sendChanges(changes)
+		}
+		// Last, or the worker's next report would free the reservations for which early tasks have just come.
+		if settled != nil && s.send(settled) != nil {
+			return
 		}
 		if refuse != nil {
 			_ = s.refuseNow(refuse)
