@@ -69,9 +69,9 @@ var cpuCostRows = []struct {
 	target   float64 // 0: none
 }{
 	{"input", "CPU time of an input to a task on a server, beside TLS", 2.5},
-	{"input-worker", "what a worker-only node adds to that", 3},
+	{"input-worker", "what a worker-only node adds to that", 2.5},
 	{"forward", "a download through workspace forward, from a server", 2.5},
-	{"forward-worker", "the same from a worker-only node", 5.5},
+	{"forward-worker", "the same from a worker-only node", 2.5},
 	{"output-worker", "an output from a worker-only node to the client", 0},
 }
 

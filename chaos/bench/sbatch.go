@@ -71,7 +71,7 @@ func (b *bench) compareSbatch(ctx context.Context, slots int) (err error) {
 	loop := fmt.Sprintf(`: >out; for i in $(seq %d); do sbatch --quiet --output=out --open-mode=append --wrap='/bin/echo x'; done
 		until [ "$(wc -l <out)" = %[1]d ] && [ -z "$(squeue --noheader)" ]; do sleep 0.05; done`, jobs)
 	what := fmt.Sprintf("a loop of %d sbatch calls until its jobs have ended, with %d slots", jobs, slots)
-	if err := b.takeTurns(ctx, users, fmt.Sprint("sbatch-loop/", slots), what, loop, b.repeat, 0.9); err != nil {
+	if err := b.takeTurns(ctx, users, fmt.Sprint("sbatch-loop/", slots), what, loop, b.repeat, 0.8); err != nil {
 		return err
 	}
 	if slots != sbatchSlots[0] {
