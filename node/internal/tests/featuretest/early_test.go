@@ -20,7 +20,7 @@ func TestShortTasksSharePacksWithoutABatch(t *testing.T) {
 	ctx := t.Context()
 	node, _ := secretHost(n).State.Node(fsm.NodeID(secretHost(n).NodeID))
 	step := client.StepSpec{Name: "a", Array: "1-80"}
-	step.Resources.CPUMillis = int64(node.CPUMillis) / 2
+	step.Resources.CPUMillis = int(node.CPUMillis) / 2
 	step.Command, step.Outputs = []string{"sh", "-c", `echo $HOLDFAST_TASK_ID $HOLDFAST_ATTEMPT | tee out`}, []string{"out"}
 	nodetest.Eventually(t, func() error {
 		job := resultsJob(t, n.Admin, step, "succeeded").ID
