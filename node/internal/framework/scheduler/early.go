@@ -8,9 +8,8 @@ import (
 	"holdfast/fsm"
 )
 
-// Early tasks keep their step's reservations on a worker without a plan deciding so. That is right while
-// nothing else waits, and then a worker gets more with each report. Otherwise it gets some only with a task
-// that a plan has given it, so they run out, and each reservation returns to the plans within a second.
+// Early tasks keep their step's reservations on a worker without a plan deciding so. Hence a worker gets them
+// only while nothing else waits that it could run. Otherwise each task is planned, and fair share counts each.
 // Work that is new and finds no room has them recalled.
 
 const (
@@ -24,6 +23,8 @@ const (
 	// of a reservation. So one that keeps having its tasks returned gets few.
 	leastStreak   = 8
 	streakPerTask = 2
+	// With more than maxViewedLines in a view, some may have been left out.
+	maxViewedLines = firstClasses / 2
 	// paceLife is how long a step is remembered without a report.
 	paceLife = 10 * time.Second
 )
@@ -33,6 +34,8 @@ type pace struct {
 	streak int
 	mean   time.Duration
 	seenAt int64
+
+	namespace string
 }
 
 func (p pace) perSlot() uint32 {
@@ -53,11 +56,10 @@ type earlyPlanner struct {
 	state details
 	paces map[fsm.StepRef]pace
 
-	waiting   map[lineKey]bool // in the last view
-	enabled   bool
-	contested bool
-	recall    bool // until the next plan
-	prunedAt  int64
+	view     fsm.PlanView // the last
+	waiting  map[lineKey]bool
+	recall   bool // until the next plan
+	prunedAt int64
 }
 
 func newEarlyPlanner(state details) *earlyPlanner {
@@ -66,8 +68,7 @@ func newEarlyPlanner(state details) *earlyPlanner {
 
 // look notes who waits in a round's view.
 func (e *earlyPlanner) look(view fsm.PlanView, plan []fsm.Assignment) {
-	e.enabled = view.Level >= fsm.EarlyLevel
-	e.contested = len(view.Classes)+len(view.OverQuota)+len(view.Claims) > 1
+	e.view = view
 	before := e.waiting
 	e.waiting = nil
 	if len(e.paces) == 0 && view.Early == 0 {
@@ -98,7 +99,7 @@ func (e *earlyPlanner) isKeptWaiting(class fsm.ClassView, plan []fsm.Assignment)
 
 // plan returns the command that follows some reports and a round's assignments, if there is one.
 func (e *earlyPlanner) plan(reports []*ends, round *planner) (c fsm.AssignEarly, some bool) {
-	if !e.enabled {
+	if e.view.Level < fsm.EarlyLevel {
 		return c, false
 	}
 	var sites []fsm.EarlyShare
@@ -108,9 +109,7 @@ func (e *earlyPlanner) plan(reports []*ends, round *planner) (c fsm.AssignEarly,
 		}
 	}
 	for _, site := range e.observeAll(reports, round.now) {
-		if !e.contested {
-			add(site.Node, site.Step)
-		}
+		add(site.Node, site.Step)
 	}
 	if e.recall {
 		e.recall = false
@@ -126,11 +125,31 @@ func (e *earlyPlanner) plan(reports []*ends, round *planner) (c fsm.AssignEarly,
 	}
 	for _, site := range sites {
 		site.PerSlot = e.paces[site.Step].perSlot()
-		if site.PerSlot > 0 {
+		if site.PerSlot > 0 && !e.isContested(site) {
 			c.Shares = append(c.Shares, site)
 		}
 	}
 	return c, len(c.Shares) > 0
+}
+
+// isContested reports whether a line besides the step's own could use its worker or its quota.
+func (e *earlyPlanner) isContested(site fsm.EarlyShare) bool {
+	at := slices.IndexFunc(e.view.Workers, func(w fsm.WorkerView) bool { return w.ID == site.Node })
+	if at < 0 || len(e.view.Claims) > 0 || len(e.view.Classes)+len(e.view.OverQuota) > maxViewedLines {
+		return true
+	}
+	lines := 0
+	for _, class := range e.view.Classes {
+		if !class.Shape.Held && e.view.Workers[at].CouldRun(class.Shape) {
+			lines++
+		}
+	}
+	for _, class := range e.view.OverQuota {
+		if !class.Shape.Held && class.Shape.Namespace == e.paces[site.Step].namespace {
+			lines++
+		}
+	}
+	return lines > 1
 }
 
 // observeAll returns where early tasks have taken over reservations.
@@ -167,7 +186,7 @@ func (e *earlyPlanner) observe(r *fsm.AttemptReport, now int64) fsm.StepRef {
 	p := e.paces[step]
 	p.streak++
 	p.mean += (took - p.mean) / time.Duration(min(p.streak, 32))
-	p.seenAt = now
+	p.seenAt, p.namespace = now, t.Shape.Namespace
 	e.paces[step] = p
 	return step
 }

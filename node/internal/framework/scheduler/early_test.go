@@ -28,10 +28,14 @@ func TestReportsBringEarlyTasksOnlyWhileNothingElseWaits(t *testing.T) {
 		{"nothing", fsm.PlanView{}, true},
 		{"another line", fsm.PlanView{Classes: []fsm.ClassView{other}}, false},
 		{"a line over its quota", fsm.PlanView{OverQuota: []fsm.ClassView{other}}, false},
+		{"a line that the worker cannot run", fsm.PlanView{Classes: []fsm.ClassView{{Shape: &fsm.Shape{CPUMillis: 9000}}}}, true},
+		{"a held line", fsm.PlanView{OverQuota: []fsm.ClassView{{Shape: &fsm.Shape{Held: true}}}}, true},
+		{"a line over another quota", fsm.PlanView{OverQuota: []fsm.ClassView{{Shape: &fsm.Shape{Namespace: "b"}}}}, true},
 		{"a claim", fsm.PlanView{Claims: []fsm.ClaimView{{}}}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.view.Level = fsm.EarlyLevel
+			c.view.Workers = []fsm.WorkerView{{ID: "n", TotalCPUMillis: 1000}}
 			c.view.Classes = append(c.view.Classes, array)
 			e := newEarlyPlanner(oneStep{shape: array.Shape})
 			e.look(c.view, nil)
