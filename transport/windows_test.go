@@ -78,19 +78,23 @@ func TestBulkConnectionIsReplacedWhenItsPathGetsLonger(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer session.Close()
-	poll.True(t, "a short round trip", func() bool { // on a busy machine, the handshake may have been as slow as the longer path
+	// Keep-alives alone may measure nothing for a minute: after a slow handshake, the listener's come first.
+	roundTrip := func() time.Duration {
 		began := time.Now()
-		_, _ = io.WriteString(session, "short")
-		expect(t, session, "short")
-		return time.Since(began) < 50*time.Millisecond
-	})
+		_, _ = io.WriteString(session, "ping")
+		expect(t, session, "ping")
+		return time.Since(began)
+	}
+	poll.True(t, "a short round trip", func() bool { return roundTrip() < 50*time.Millisecond })
 	path.Set(faults.Everyone, faults.Out, faults.Rule{Delay: 200 * time.Millisecond})
-	poll.True(t, "a new connection", func() bool { return dial(t, a, b, transport.Bulk) != bulk })
+	poll.True(t, "a new connection", func() bool {
+		roundTrip()
+		return dial(t, a, b, transport.Bulk) != bulk
+	})
 	if dial(t, a, b, transport.RPC) != calls {
 		t.Error("a connection of another class was replaced")
 	}
-	_, _ = io.WriteString(session, "a round trip takes longer than Drain")
-	expect(t, session, "a round trip takes longer than Drain")
+	roundTrip() // takes longer than Drain
 	_ = session.Close()
 	poll.True(t, "the end of the old connection", func() bool { return !bulk.Alive() })
 }
