@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
+	"regexp"
 	"testing"
 
 	"holdfast/chaos/suite"
@@ -18,10 +18,14 @@ func TestArrayUsesCleanSandboxesAgain(t *testing.T) {
 	t.Parallel()
 	n := secretCluster(t, 1)[0]
 	ctx, c, dir := t.Context(), n.Admin, t.TempDir()
-	const script = `i=$HOLDFAST_ARRAY_INDEX; test "$(find /work /tmp -mindepth 1)" = /work/$i; test $(stat -c %a /work) = 700
+	const script = `i=$HOLDFAST_ARRAY_LINE; test "$(find /work /tmp -mindepth 1)" = /work/$i; test $(stat -c %a /work) = 700
 		echo more >>$i; cp $i out; mkdir left; chmod 755 /work; test $((i % 3)) != 0 || touch /tmp/left`
-	for _, batch := range []int{1, 0} {
-		step := client.StepSpec{Batch: batch, MaxParallel: 1}
+	reuses := func() string {
+		_, metrics := n.Do(t, http.MethodGet, "/metrics", n.AdminToken, "")
+		return regexp.MustCompile(`holdfast_sandbox_starts_total\{kind="reused"\} \d+`).FindString(metrics)
+	}
+	for _, step := range []client.StepSpec{{Batch: 1}, {}, {Key: client.Key{"name"}}} {
+		step.MaxParallel = 1
 		step.Command, step.Outputs = []string{"sh", "-ec", script}, []string{"out"}
 		for i := range 12 {
 			name := fmt.Sprint(i + 1)
@@ -30,17 +34,17 @@ func TestArrayUsesCleanSandboxesAgain(t *testing.T) {
 		}
 		spec := client.JobSpec{Steps: []client.StepSpec{step}}
 		secretOK(t, c.UploadJobInputs(ctx, client.UploadOptions{Dir: dir}, &spec))
+		before := reuses()
 		job, err := c.SubmitJob(ctx, spec)
 		secretOK(t, err)
 		awaitInputJob(t, c, job.ID)
 
-		_, metrics := n.Do(t, http.MethodGet, "/metrics", n.AdminToken, "")
-		reused := !strings.Contains(metrics, `holdfast_sandbox_starts_total{kind="reused"} 0`+"\n")
+		reused := reuses() != before
 		if _, err := os.Stat("/sys/fs/cgroup/memory"); err != nil && !reused {
 			continue // cgroup v2 needs Linux 6.12 for it
 		}
-		if reused != (batch == 0) {
-			t.Errorf("with batch %d, sandboxes are used again: %t", batch, reused)
+		if reused != (step.Batch == 0) {
+			t.Errorf("with batch %d and key %q, sandboxes are used again: %t", step.Batch, step.Key, reused)
 		}
 	}
 }
