@@ -56,7 +56,7 @@ func CountKinds(counts map[string]int) string {
 func (a *App) WarnOfFailures(l *client.Leftovers) {
 	for _, item := range l.Items {
 		if item.Error != "" {
-			a.Warn("%s", Clean(item.Kind+" "+item.ID+": "+item.Error))
+			a.Warn("%s", Clean(strings.TrimSpace(item.Kind+" "+item.ID)+": "+item.Error))
 		}
 	}
 }

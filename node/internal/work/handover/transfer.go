@@ -2,6 +2,8 @@ package handover
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -21,7 +23,7 @@ type Transfer struct {
 	Selection
 	To    string
 	Kinds []string // by default all but tokens and invitations
-	IDs   []string // by default all
+	IDs   []string // by default all but finished jobs
 
 	// Workspace stops and transfers one.
 	Workspace func(ctx context.Context, namespace, name string) error
@@ -75,7 +77,7 @@ func (t *Transfer) Run(ctx context.Context, h *feature.Host, c *pipeline.Caller)
 	if err := t.checkRecipient(h, c); err != nil {
 		return client.Leftovers{}, err
 	}
-	m := &mover{Transfer: t, report: newReport(t.Selection.Namespace), host: h, caller: c, rights: owners.NewRights(h)}
+	m := &mover{Transfer: t, report: newReport(t.Selection.Namespace), host: h, caller: c, rights: owners.NewRights(h), reported: map[string]bool{}}
 	keyKinds := slices.DeleteFunc(slices.Clone(kinds), func(k fsm.OwnedKind) bool { return !isKey(k) })
 	if len(keyKinds) > 0 && identity.SuspendsKeys(h.State) {
 		m.moveKeys(ctx, keyKinds) // first, so that a key which works again keeps its work
@@ -87,6 +89,7 @@ func (t *Transfer) Run(ctx context.Context, h *feature.Host, c *pipeline.Caller)
 			staying["token:"+o.ID] = true
 		}
 	}
+	m.findMovingTargets(kinds, staying)
 	for _, kind := range fsm.OwnedKinds() {
 		if !slices.Contains(kinds, kind) {
 			continue
@@ -94,13 +97,17 @@ func (t *Transfer) Run(ctx context.Context, h *feature.Host, c *pipeline.Caller)
 		m.pending = map[fsm.Account][]fsm.Owned{}
 		for o := range t.entries(h, kind) {
 			if !staying[o.Owner] && t.selects(o) {
-				m.move(ctx, o)
+				m.move(ctx, o, o.Specs())
 			}
+		}
+		if kind == fsm.OwnedJob {
+			m.moveFinishedJobs(ctx, staying)
 		}
 		for account := range m.pending {
 			m.flush(ctx, account)
 		}
 	}
+	m.failUnmatchedIDs()
 	return m.Leftovers, nil
 }
 
@@ -122,14 +129,91 @@ type mover struct {
 	caller  *pipeline.Caller
 	rights  *owners.Rights
 	pending map[fsm.Account][]fsm.Owned // of one kind
+
+	reported      map[string]bool // by ID, also beyond those that the report lists
+	movingTargets map[entryKey]bool
 }
 
-func (m *mover) move(ctx context.Context, o fsm.Owned) {
+// entryKey identifies an entry of the inventory.
+type entryKey struct {
+	kind          fsm.OwnedKind
+	namespace, id string
+}
+
+func (m *mover) add(item client.Leftover, err error) {
+	m.reported[item.ID] = true
+	m.report.add(item, err)
+}
+
+// findMovingTargets notes the selected workspaces and tasks. Work that uses one as its service can move before it does.
+func (m *mover) findMovingTargets(kinds []fsm.OwnedKind, staying map[string]bool) {
+	m.movingTargets = map[entryKey]bool{}
+	for o := range m.entries(m.host, fsm.OwnedJob, fsm.OwnedWorkspace, fsm.OwnedTask) {
+		selected := slices.Contains(kinds, o.Kind) && !staying[o.Owner] && m.selects(o)
+		withItsJob := o.Step.Job != 0 && m.movingTargets[entryKey{fsm.OwnedJob, o.Namespace, o.Step.Job.String()}]
+		if selected || withItsJob {
+			m.movingTargets[entryKey{o.Kind, o.Namespace, o.ID}] = true
+		}
+	}
+}
+
+// findJob also finds a finished job, which the inventory leaves out.
+func (m *mover) findJob(text string) (fsm.Job, bool) {
+	id, _ := fsm.ParseJobID(text) // no job has the ID 0
+	j, exists := fsm.Jobs.Get(m.host.State, id.Key())
+	inSelection := m.Selection.Namespace == "" || m.Selection.Namespace == j.Plan.Namespace
+	return j, exists && inSelection && id.String() == text
+}
+
+// moveFinishedJobs moves those that are named, so that the recipient can retry them.
+func (m *mover) moveFinishedJobs(ctx context.Context, staying map[string]bool) {
+	selected := fsm.WithIssued(m.host.State, m.principals(m.host.State)...)
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(m.IDs))) {
+		j, found := m.findJob(id)
+		wasActive := m.movingTargets[entryKey{fsm.OwnedJob, j.Plan.Namespace, id}]
+		if !found || wasActive || !selected[j.Owner] || staying[j.Owner] {
+			continue
+		}
+		var specs []*fsm.Spec
+		for _, step := range j.Plan.Steps {
+			spec := new(fsm.Spec)
+			_ = fsm.Unmarshal(step.Spec, spec) // it was checked at its submission
+			specs = append(specs, spec)
+		}
+		m.move(ctx, fsm.Owned{Kind: fsm.OwnedJob, ID: id, Name: j.Plan.Name, Namespace: j.Plan.Namespace, Owner: j.Owner}, specs)
+	}
+}
+
+// failUnmatchedIDs reports the IDs that have selected nothing. What the recipient has already is no failure, so a request can be repeated.
+func (m *mover) failUnmatchedIDs() {
+	if !slices.ContainsFunc(m.IDs, func(id string) bool { return !m.reported[id] }) {
+		return
+	}
+	arrived := map[string]bool{}
+	filter := fsm.InventoryFilter{Owners: map[string]bool{m.To: true}, Namespace: m.Selection.Namespace}
+	for o := range m.host.State.Inventory(filter, now(m.host)) {
+		arrived[o.ID] = true
+	}
+	why := fmt.Sprintf("%s has nothing with this ID that can be transferred. Finished tasks, expired keys and "+
+		"what a working key owns stay, and a key needs the kind token", m.Principal)
+	for _, id := range m.IDs {
+		j, isJob := m.findJob(id)
+		if m.reported[id] || arrived[id] || isJob && j.Owner == m.To {
+			continue
+		}
+		m.Failed++
+		if m.Failed <= maxListed {
+			m.Items = append(m.Items, client.Leftover{ID: id, Error: why})
+		}
+	}
+}
+
+func (m *mover) move(ctx context.Context, o fsm.Owned, specs []*fsm.Spec) {
 	if o.Kind == fsm.OwnedWorkspace {
 		m.add(show(o), m.Workspace(ctx, o.Namespace, o.ID))
 		return
 	}
-	if why := m.refusal(o); why != "" {
+	if why := m.refusal(o, specs); why != "" {
 		m.add(show(o), problem.New(client.CodeGrantDenied, "%s", why))
 		return
 	}
@@ -162,7 +246,7 @@ func (m *mover) flush(ctx context.Context, account fsm.Account) {
 }
 
 // refusal says why the recipient could not have created an entry, or returns "".
-func (m *mover) refusal(o fsm.Owned) string {
+func (m *mover) refusal(o fsm.Owned, specs []*fsm.Spec) string {
 	if o.Kind == fsm.OwnedToken {
 		return ""
 	}
@@ -175,9 +259,33 @@ func (m *mover) refusal(o fsm.Owned) string {
 			return err.Error()
 		}
 	}
-	for _, spec := range o.Specs() {
+	for _, spec := range specs {
 		if why := refusedSpec(h, recipient.Caller, spec); why != "" {
 			return why
+		}
+		if why := m.refusedService(recipient.Caller, o.Namespace, spec); why != "" {
+			return why
+		}
+	}
+	return ""
+}
+
+// refusedService names a service that would refuse the work's connections once the recipient owns it, or returns "".
+func (m *mover) refusedService(recipient *pipeline.Caller, namespace string, spec *fsm.Spec) string {
+	admitter := taskspec.Admitter{Host: m.host, Grants: m.host.Grants}
+	for _, service := range spec.Services {
+		target := entryKey{fsm.OwnedWorkspace, namespace, service.Target}
+		if service.Task != 0 {
+			target = entryKey{fsm.OwnedTask, namespace, service.Task.String()}
+		}
+		task, isTask := m.host.State.Task(service.Task)
+		hasEnded := isTask && task.State.Terminal()
+		if service.Step || hasEnded || m.movingTargets[target] {
+			continue
+		}
+		err := admitter.CheckService(recipient, namespace, service)
+		if err != nil && !errors.Is(err, taskspec.ErrTargetGone) {
+			return fmt.Sprintf("%s may not use its service %s: transfer that too, or choose someone who may forward to it", m.To, target.id)
 		}
 	}
 	return ""
