@@ -90,11 +90,23 @@ func addUser(p *plan, it *item) error {
 	}
 	left := fsm.FormerPrincipal(it.from.name)
 	if deleted, _ := fsm.PastOf(p.own, saved); deleted {
+		if hasSuspendedKeys(p.own, left) { // a transfer takes their work from keys that are still suspended
+			p.note("the keys of %s stay suspended: first run 'holdfast user transfer %[1]s --to %s --kind token,invitation', so that they keep their work", left, u.Principal())
+		}
 		p.note("what the deletion left with %s stays there: give it back with 'holdfast user transfer %[1]s --to %s'", left, u.Principal())
 	}
 	p.warnOfPolicy(it, left)
 	p.rows.Users = append(p.rows.Users, u)
 	return p.addBindings(it, fsm.BindingsOf(p.backup, saved.Principal()))
+}
+
+func hasSuspendedKeys(r fsm.Reader, issuer string) bool {
+	for key := range fsm.KeysUnder(r, issuer) {
+		if fsm.SuspensionOf(r, key) != 0 {
+			return true
+		}
+	}
+	return false
 }
 
 func namespaceKind() kind {

@@ -469,3 +469,14 @@ func TestTokenOfADisabledIssuerNeedsAnother(t *testing.T) {
 	r.do(fsm.CmdPutUser, fsm.PutUser{User: u, IfRevision: revision})
 	r.refuses(only("token:mine"), "disabled or suspended")
 }
+
+func TestRestoredUserIsToldToTransferTheKeysFirst(t *testing.T) {
+	r := newLab(t)
+	r.do(fsm.CmdCreateToken, fsm.CreateToken{ID: "key", Role: fsm.RoleViewer, Hash: [32]byte{3}, Creator: "user:ada"})
+	r.do(fsm.CmdDeleteUser, fsm.DeleteUser{Name: "ada"})
+	notes := r.restore(only("user:ada")).notes
+	first := slices.IndexFunc(notes, func(note string) bool { return strings.Contains(note, "user transfer") })
+	if first < 0 || !strings.Contains(notes[first], "--kind token") {
+		t.Errorf("the notes are %q", notes)
+	}
+}
