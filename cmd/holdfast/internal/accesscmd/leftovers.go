@@ -99,6 +99,35 @@ func (o owner) adviseOnSuspended(a *cli.App, l *client.Leftovers) {
 	}
 }
 
+// adviseOnSuspendedKey follows a command that leaves a key suspended, although it may have been meant to end that.
+func adviseOnSuspendedKey(a *cli.App, t client.Token) {
+	if t.Suspended == "" {
+		return
+	}
+	issuer := owner{kind: "user", name: strings.TrimPrefix(t.CreatedBy, "user:")} // 'user transfer' takes deleted:NAME too
+	if id, isToken := strings.CutPrefix(t.CreatedBy, "token:"); isToken {
+		issuer = owner{kind: "token", name: id}
+	}
+	advice := issuer.command("transfer", "--to OWNER --kind token --id "+t.ID)
+	a.Warn("token %s is still suspended, because %s; to make it work again, run %s", cli.Clean(t.ID), cli.Clean(t.Suspended), advice)
+}
+
+// adviseIfSuspended is adviseOnSuspendedKey for an owner that may be a key.
+func (o owner) adviseIfSuspended(ctx context.Context, a *cli.App, cl *client.Client) {
+	if o.kind != "token" || !cli.May(ctx, cl, "list-tokens") {
+		return
+	}
+	l, err := cl.Tokens(ctx)
+	if err != nil {
+		return // the command has done its own work
+	}
+	for _, t := range l.Tokens {
+		if t.ID == o.name {
+			adviseOnSuspendedKey(a, t)
+		}
+	}
+}
+
 // adviseOnKept offers a transfer only for what can change its owner.
 func (o owner) adviseOnKept(a *cli.App, l *client.Leftovers) {
 	listed, bound, movable := map[string]int{}, map[string]int{}, map[string]int{}
@@ -207,6 +236,7 @@ func transferCmd(a *cli.App, kind, argument, example string) *cobra.Command {
 		Long: "Give the volumes, images, templates, schedules, jobs, workspaces, saves and tasks of a\n" + kind +
 			` to another owner, who must be allowed to run that work. Workspaces are stopped
 first. The work then runs with the new owner's rights, so transfer only what you trust.
+A finished job goes only if --id names it.
 
 What its revoked, suspended and expired keys own goes too. A key that works keeps its own.
 Only --kind token or --kind invitation transfers the keys themselves. They then keep
@@ -233,6 +263,7 @@ working, or work again, although their earlier issuer has seen their secrets.` +
 				return err
 			}
 			o.warnOfGaps(a, l)
+			o.adviseIfSuspended(c.Context(), a, cl)
 			switch {
 			case l.Failed > 0:
 				return fmt.Errorf("%d could not be transferred, and the rest was: remove the cause, and run the command again", l.Failed)

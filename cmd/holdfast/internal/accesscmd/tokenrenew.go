@@ -28,6 +28,7 @@ what it owns, so its program needs no change. A token that has expired works aga
 	}
 	c.RunE = cli.CallAndPrint(a, renew, func(t *client.Token) {
 		a.Say("token %s is valid until %s UTC", t.ID, cli.Stamp(t.ExpiresAt))
+		adviseOnSuspendedKey(a, *t)
 	})
 	return c
 }

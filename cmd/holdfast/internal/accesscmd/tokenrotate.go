@@ -17,8 +17,11 @@ func tokenRotateCmd(a *cli.App) *cobra.Command {
 		Use: "rotate [TOKEN-ID]", Short: "Give a token a new secret",
 		Long: `Give a token a new secret and print it once. Without an ID, the token that you
 connect with rotates itself. The token keeps its ID, roles, tasks and expiry,
-which 'holdfast token renew' moves. The old secret works until the overlap ends;
-use --overlap 0 if it has leaked. Commands that are running follow their --token-file.`,
+which 'holdfast token renew' moves. The old secret works until the overlap ends.
+Commands that are running follow their --token-file.
+
+If a token has leaked, revoke it instead: a rotation does not suspend the keys that a
+thief has issued with it. See docs/operate/leaving.md#a-key-has-leaked.`,
 		Example: `  holdfast token rotate k7m2qx4t9a --overlap 1d
   holdfast token rotate --token-file ci.token --token-out ci.token --force`,
 		Args: func(c *cobra.Command, args []string) error { return cli.ExactArgs(min(len(args), 1))(c, args) },
@@ -39,7 +42,11 @@ use --overlap 0 if it has leaked. Commands that are running follow their --token
 		}
 		return a.With(func(cl *client.Client) error {
 			rotate := func() (*client.NewToken, error) {
-				return cl.RotateToken(c.Context(), id, client.TokenRotation{Overlap: (*client.Duration)(overlap)})
+				t, err := cl.RotateToken(c.Context(), id, client.TokenRotation{Overlap: (*client.Duration)(overlap)})
+				if err == nil {
+					adviseOnSuspendedKey(a, t.Token)
+				}
+				return t, err
 			}
 			if *out != "" {
 				return rotateInto(a, *out, rotate)
