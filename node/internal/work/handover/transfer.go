@@ -184,7 +184,8 @@ func (m *mover) moveFinishedJobs(ctx context.Context, staying map[string]bool) {
 	}
 }
 
-// failUnmatchedIDs reports the IDs that have selected nothing. What the recipient has already is no failure, so a request can be repeated.
+// failUnmatchedIDs reports the IDs that have selected nothing. What the recipient has already is no
+// failure, so a request can be repeated. Nor is a finished task, which may have ended since it was listed.
 func (m *mover) failUnmatchedIDs() {
 	if !slices.ContainsFunc(m.IDs, func(id string) bool { return !m.reported[id] }) {
 		return
@@ -194,11 +195,16 @@ func (m *mover) failUnmatchedIDs() {
 	for o := range m.host.State.Inventory(filter, now(m.host)) {
 		arrived[o.ID] = true
 	}
-	why := fmt.Sprintf("%s has nothing with this ID that can be transferred. Finished tasks, expired keys and "+
+	why := fmt.Sprintf("%s has nothing with this ID that can be transferred. Expired keys and "+
 		"what a working key owns stay, and a key needs the kind token", m.Principal)
+	selected := fsm.WithIssued(m.host.State, m.principals(m.host.State)...)
 	for _, id := range m.IDs {
 		j, isJob := m.findJob(id)
-		if m.reported[id] || arrived[id] || isJob && j.Owner == m.To {
+		hasArrived := arrived[id] || isJob && j.Owner == m.To
+		taskID, _ := fsm.ParseTaskID(id) // no task has the ID 0
+		task, isTask := m.host.State.Task(taskID)
+		hasEnded := isTask && task.State.Terminal() && (selected[task.Owner] || task.Owner == m.To)
+		if m.reported[id] || hasArrived || hasEnded {
 			continue
 		}
 		m.Failed++
