@@ -16,6 +16,11 @@ import (
 // for each name that the spec leaves out.
 func taskEnv(run worker.Run, node string, maxCPUMillis int64) []string {
 	limits := runtimeLimitEnv(run.Spec.Runtime == "", int64(run.Spec.Shape.MemoryBytes), max(int64(run.Spec.Shape.CPUMillis), maxCPUMillis))
+	hasOnlyLoopback := run.Spec.Runtime == "" && run.Spec.Shape.Gang.Size == 0
+	if hasOnlyLoopback {
+		// Open MPI 4 skips lo if there is more than one address, and lo gets a second one at the task's first use of netlink.
+		limits = append(limits, "OMPI_MCA_oob_tcp_if_include=lo")
+	}
 	ref := run.Spec.Shape.Gang.Of(fsm.AttemptRef{Task: run.Key.Task, Attempt: run.Key.Attempt})
 	defaults := append([]string{
 		"PATH=" + attempt.DefaultPath,
