@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"holdfast/client/lazyregexp"
 )
 
 // The options that describe a job, for NewParser.
@@ -15,15 +17,15 @@ const (
 		distribution|m= spread-job use-min-nodes
 		dependency|d= kill-on-invalid-dep= begin|b= hold|H nice signal= requeue no-requeue export= quiet|Q verbose|v version|V`
 
-	// ignored options cannot change a job's results. formGang refuses those that could on several nodes.
+	// ignored options cannot change a job's results. formGang refuses those that could on several nodes, and checkSupported real licences.
 	ignored = `mail-type= mail-user= account|A= qos|q= reservation= wckey= clusters|cluster|M= cluster-constraint= prefer= priority=
 		time-min= hint= threads-per-core= ntasks-per-core= ntasks-per-socket= sockets-per-node= cores-per-socket= extra-node-info|B=
 		cpu-freq= gpu-freq= mem-bind= gres-flags= switches= contiguous no-kill|k oversubscribe|share|s overcommit|O
 		acctg-freq= propagate get-user-env wait-all-nodes= network= mcs-label= delay-boot= power= reboot
-		core-spec|S= thread-spec= profile=`
+		core-spec|S= thread-spec= profile= licenses|L=`
 
 	unsupported = `deadline= bb= bbf= container= container-image= container-mounts= uid= gid= export-file= nodefile|F=
-		ntasks-per-gpu= gpus-per-socket= batch= licenses|L=`
+		ntasks-per-gpu= gpus-per-socket= batch=`
 
 	// SbatchOptions are those of sbatch and of directives.
 	SbatchOptions = honoured + " " + ignored + " " + unsupported + " array|a= wrap= parsable wait|W test-only ignore-pbs"
@@ -153,16 +155,20 @@ func namesIn(options string) (names []string) {
 	return names
 }
 
+// fileSystemPattern matches the licences with which sites hold jobs back while a file system is down. They have no count.
+var fileSystemPattern = lazyregexp.New(`(?i)^(\w*scratch\w*|project\w?|cfs|sps|common)$`)
+
+func isRealLicence(entry string) bool { return !fileSystemPattern().MatchString(entry) }
+
 // checkSupported refuses what would change the result.
 func checkSupported(options Options) error {
-	if o, _ := options.Last("licenses"); o.Value != "" {
+	if o, _ := options.Last("licenses"); slices.ContainsFunc(Options{o}.List("licenses"), isRealLicence) {
 		return o.Errorf("licences are not counted here, so more jobs could run than they allow: use --dependency=singleton, or an array with a limit such as %%2")
 	}
 	if o, ok := options.Last("relative"); ok {
 		return o.Errorf("this option is for a step of a running job")
 	}
 	refused := slices.Concat(namesIn(unsupported), onlyInVariables)
-	refused = slices.DeleteFunc(refused, func(name string) bool { return name == "licenses" }) // an empty list asks for none
 	if o, ok := options.Last(refused...); ok {
 		return o.Errorf("this option is not supported")
 	}

@@ -79,12 +79,16 @@ func TestEveryVariableNamesAKnownOption(t *testing.T) {
 	}
 }
 
-func TestLicencesAreRefusedUnlessThereAreNone(t *testing.T) {
-	if _, _, err := jobOf("#SBATCH -L tool:1"); err == nil || !strings.Contains(err.Error(), "job.sh:2: --licenses=tool:1: licences are not counted") {
-		t.Errorf("got %v", err)
+func TestLicencesAreRefusedUnlessTheyNameFileSystems(t *testing.T) {
+	for _, list := range []string{"tool:1", "matlab", "gurobi@slurmdb:8", "SCRATCH,matlab", "scratch:10", "scratch@server"} {
+		if _, _, err := jobOf("#SBATCH -L " + list); err == nil || !strings.Contains(err.Error(), "job.sh:2: --licenses="+list+": licences are not counted") {
+			t.Errorf("%s: got %v", list, err)
+		}
 	}
-	if _, _, err := jobOf("#SBATCH --licenses="); err != nil {
-		t.Error(err)
+	for _, list := range []string{"", "SCRATCH", "cscratch1,project,projecta", "scratch,cfs", "sps", "common"} {
+		if _, _, err := jobOf("#SBATCH --licenses=" + list); err != nil {
+			t.Errorf("%s: %v", list, err)
+		}
 	}
 }
 
