@@ -16,7 +16,7 @@ const stepOptions = `ntasks|n= ntasks-per-node|tasks-per-node= nodes|N= cpus-per
 	unbuffered|u quiet|Q verbose|v exclusive? exact whole oversubscribe|s pty job-name|J= partition|p= account|A= qos|q= constraint|C= comment=
 	mem= mem-per-cpu= mem-per-gpu= gres-flags= cpus-per-gpu= gpu-bind= mem-bind= mpi= jobid= cpu-bind|cpu_bind= cpu-freq= hint= threads-per-core=
 	ntasks-per-core= distribution|m= nodelist|w= exclude|x= relative|r= wait|W= kill-on-bad-exit|K? no-kill? k d= preserve-env|E propagate? mail-type= mail-user=
-	disable-status|X threads|T= slurmd-debug= acctg-freq= gpu-freq= network= profile= ntasks-per-socket=`
+	disable-status|X threads|T= slurmd-debug= acctg-freq= gpu-freq= network= profile= ntasks-per-socket= accel-bind=`
 
 // findOption takes a letter or, if long is set, any unique prefix of a name. kind is the option's suffix in stepOptions.
 func findOption(spelling string, long bool) (name, kind string, err error) {

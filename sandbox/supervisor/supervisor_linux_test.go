@@ -68,6 +68,8 @@ func stepOf(line string) (*step, error) {
 func TestStepOptions(t *testing.T) {
 	for line, want := range map[string]string{
 		"a -c 9": "1 1 [a -c 9]", "-lOc2 -K a": "2 2 [a]", "--cpus-per-t 3 --exclusive -- -a": "3 1 [-a]", "-N1-2 -Gt4:1 --mem=1 a": "1 1 [a]",
+		"--cpu_bind=v --accel-bind=gn a": "1 1 [a]",
+
 		"": "", "-c": "", "-c5 a": "", "-N2 a": "", "--over a": "", "--label=x a": "", "-G2 a": "", "--gres=fpga a": "",
 	} {
 		got := ""

@@ -30,8 +30,8 @@ const (
 	// SbatchOptions are those of sbatch and of directives.
 	SbatchOptions = honoured + " " + ignored + " " + unsupported + " array|a= wrap= parsable wait|W test-only ignore-pbs"
 	// SrunOptions are those of srun outside a job.
-	SrunOptions = honoured + " " + ignored + " " + unsupported + " pty label|l unbuffered|u mpi= cpu-bind= kill-on-bad-exit|K exact overlap preserve-env|E jobid!= " +
-		"disable-status!|X threads!|T= slurmd-debug!= wait!|W= relative!|r="
+	SrunOptions = honoured + " " + ignored + " " + unsupported + " pty label|l unbuffered|u mpi= cpu-bind|cpu_bind= kill-on-bad-exit|K exact overlap preserve-env|E jobid!= " +
+		"disable-status!|X threads!|T= slurmd-debug!= wait!|W= relative!|r= accel-bind!="
 )
 
 // Script is a batch script, and what its comments ask for.

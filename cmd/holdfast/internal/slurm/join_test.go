@@ -48,3 +48,10 @@ func TestAllocationFollowsItsOwnVariables(t *testing.T) {
 		}
 	}
 }
+
+func TestSrunTakesTheBindingOptionsOfAStep(t *testing.T) {
+	options, command, err := NewParser(SrunOptions).Parse(strings.Fields("--cpu_bind=v --accel-bind gn a"), false)
+	if err != nil || options.Value("cpu-bind") != "v" || len(command) != 1 {
+		t.Errorf("got %v and %q: %v", options, command, err)
+	}
+}
