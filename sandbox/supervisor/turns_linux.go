@@ -35,6 +35,9 @@ func (s *supervisor) addStep(pid int) {
 		s.dropStep(pid, err)
 		return
 	}
+	if s.isSessionStep(pid) {
+		s.code = killedCode // it passes on other signals, and then reports a result
+	}
 	t, caller := &turn{pid: pid}, parseEnviron(variables)
 	s.sruns[pid] = t
 	// An invalid step starts at once, and reports that itself. So does one on another node, which then calls srun on the first.
