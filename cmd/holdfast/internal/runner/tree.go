@@ -83,9 +83,20 @@ Try it on this machine:
 	root.SetHelpCommandGroupID(Self)
 	root.SetCompletionCommandGroupID(Self)
 	cli.AcceptUnits(root)
+	acceptYes(root)
 	formatFlags(root, helpWidth(a))
 	pointToManual(root)
 	return root
+}
+
+// acceptYes lets a script give --yes to every deletion, without knowing which of them ask.
+func acceptYes(c *cobra.Command) {
+	if c.Name() == "delete" && c.Flags().Lookup("yes") == nil {
+		c.Flags().BoolP("yes", "y", false, "has no effect, because this command does not ask")
+	}
+	for _, sub := range c.Commands() {
+		acceptYes(sub)
+	}
 }
 
 // runRoot makes --version the same as the command of that name.
