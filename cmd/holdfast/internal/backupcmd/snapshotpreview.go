@@ -57,6 +57,9 @@ func reviewRestore(ctx context.Context, a *cli.App, cl *client.Client, flags res
 		err = a.Emit(dryRunReport{preview, lacking}, func() {
 			printPreview(a.Out, preview)
 			lacking.print(a.Out)
+			if preview.Refusal != "" {
+				fmt.Fprintf(a.Out, "Without --only, the restore would be refused: %s.\n", cli.Clean(preview.Refusal))
+			}
 		})
 		warnOfNamesakes(a, preview)
 		return false, err
@@ -94,9 +97,6 @@ func warnOfNamesakes(a *cli.App, p *client.RestorePreview) {
 
 func printPreview(w io.Writer, p *client.RestorePreview) {
 	fmt.Fprintf(w, "The backup has the state of %s.\n", cli.Stamp(&p.SavedAt))
-	if p.Refusal != "" {
-		fmt.Fprintf(w, "It would be refused: %s.\n", cli.Clean(p.Refusal))
-	}
 	if p.Repeated {
 		fmt.Fprintln(w, repeatedNote)
 	}
