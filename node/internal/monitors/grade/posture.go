@@ -66,7 +66,22 @@ func checkRotation(p *probe) string {
 	return "the keyring next rotates on " + due.Format(time.DateOnly) + "; no token or secret is overdue"
 }
 
+// awaitKeyReports returns the certificates, once every node has reported its keys or peerTimeout has passed.
+// A node that has just joined does so within a few seconds.
+func (p *probe) awaitKeyReports() *client.CAStatus {
+	const interval = 200 * time.Millisecond
+	unreported := func(n client.NodeCertificate) bool { return n.ExpiresAt == nil }
+	for waited := time.Duration(0); ; waited += interval {
+		ca := must(p.asAdmin().CA(p.ctx))
+		if waited >= peerTimeout || !slices.ContainsFunc(ca.Nodes, unreported) {
+			return ca
+		}
+		p.sleep(interval)
+	}
+}
+
 func checkSealed(p *probe) string {
+	p.awaitKeyReports()
 	sealed, open := findings{}, findings{}
 	for _, n := range must(p.asAdmin().SealStatus(p.ctx)).Nodes {
 		if n.State == client.SealSealed {
@@ -130,7 +145,7 @@ func checkState(p *probe) string {
 
 func checkCertificates(p *probe) string {
 	const margin = 7 * 24 * time.Hour
-	ca := must(p.asAdmin().CA(p.ctx))
+	ca := p.awaitKeyReports()
 	var dates []time.Time
 	valid := func(what string, until *time.Time, fix string) {
 		requireOr(fixNodes, until != nil, "%s was not reported", what)
