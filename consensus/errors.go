@@ -49,8 +49,8 @@ var ErrTailUnproven = errors.New("consensus: one snapshot is installed for ever 
 var ErrRestoreOverruled = errors.New("consensus: this node's state is of a restore that ended with its leader, and the others went on without it; let this node join anew")
 
 // ErrUnsafe refuses a membership change that would leave the cluster without a
-// majority of healthy voters.
-var ErrUnsafe = errors.New("consensus: refused, it would leave no majority of healthy voters")
+// majority of healthy voters, or lose what depends on the node. Whoever wraps it gives the reason.
+var ErrUnsafe = errors.New("refused as unsafe")
 
 // NotLeaderError is a definite refusal: nothing was appended here. ID and Addr
 // name the leader if this node knows one.

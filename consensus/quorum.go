@@ -85,7 +85,7 @@ func checkChange(members []Member, gains, loses string) error {
 	if loses == "" {
 		change = "with node " + gains
 	}
-	return fmt.Errorf("%w: %s %d of %d voters would be healthy", ErrUnsafe, change, healthy, voters)
+	return fmt.Errorf("%w: %s %d of %d voters would be healthy, which is no majority", ErrUnsafe, change, healthy, voters)
 }
 
 // JudgeRemoval is CheckRemoval by the members' known health, without a proof of it.
