@@ -73,7 +73,9 @@ func describeNote(a *cli.App, note *client.NodeNote) string {
 		return ""
 	}
 	by := note.By
-	if name, ok := a.Names([]string{by})[by]; ok {
+	if by == "" { // the leader drains a node before it removes it
+		by = "the cluster"
+	} else if name, ok := a.Names([]string{by})[by]; ok {
 		by = name + " (" + by + ")"
 	}
 	text := fmt.Sprintf("by %s at %s", by, cli.Stamp(&note.At))
