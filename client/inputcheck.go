@@ -51,7 +51,7 @@ type findings struct {
 type dataLink struct{ name, target string }
 
 func (f *findings) noteFile(dir, name string, follow bool, list *ignoreList) {
-	if !private.IsStore(filepath.ToSlash(dir), name) || list.decides(name) {
+	if !private.IsStore(filepath.ToSlash(dir), name) || list.decides(name) || isInUploadedRepository(dir, name, list) {
 		return
 	}
 	file := filepath.Join(dir, name)

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/chaos/suite"
 )
 
 // collectIn runs a script in a new directory, and checks a step's inputs there as an upload would.
@@ -76,6 +78,38 @@ func TestInputWithCredentials(t *testing.T) {
 		"of an item":         {script: aws, step: uploadStep{items: []Item{{Inputs: []Input{{Path: "in"}}}}}, want: "item 1"},
 		"harmless":           {script: "cd in; mkdir -p .git node_modules/a; echo 1 | tee .git/config .Rprofile .env.example node_modules/a/.env; touch .netrc"},
 	})
+}
+
+func TestInputWithCredentialsThatGitTracks(t *testing.T) {
+	suite.NeedPrograms(t, "git")
+	const files = "cd in; mkdir tests; echo A=1 >.env; echo B=1 >tests/.env.local; "
+	const tracked = files + "git init -q; git add -f .; "
+	runInputCases(t, map[string]inputCase{
+		"unchanged":            {script: tracked},
+		"with SHA-256":         {script: files + "git init -q --object-format=sha256; git add -f ."},
+		"in an inner project":  {script: "mkdir in/app; cd in/app; echo A=1 >.env; git init -q; git add -f ."},
+		"edited":               {script: tracked + "echo KEY=1 >>tests/.env.local", want: "tests/.env.local"},
+		"edited at the top":    {script: tracked + "echo KEY=1 >>.env", want: `"!.env"`},
+		"untracked":            {script: tracked + "echo KEY=1 >.env.local", want: `".env.local"`},
+		"without .git":         {script: tracked + "echo .git >.holdfastignore", want: `"!.env"`},
+		"below the repository": {script: tracked, step: stepWith(Input{Path: "in/tests"}), want: `".env.local"`},
+	})
+	for script, wantSent := range map[string]bool{
+		tracked:                                true,
+		tracked + "echo .env >.holdfastignore": false,
+		tracked + "echo HOLDFAST_TOKEN=secret >>.env; git add -f .env": false,
+	} {
+		if err := collectIn(t, script, uploadStep{}); err != nil {
+			t.Fatal(err)
+		}
+		var archive strings.Builder
+		if err := packDirectory(&archive, "in", false, directoryRules{found: new(findings)}); err != nil {
+			t.Fatal(err)
+		}
+		if sent := strings.Contains(archive.String(), "A=1\n"); sent != wantSent {
+			t.Errorf("%s: .env was sent: %t", script, sent)
+		}
+	}
 }
 
 func TestInputWithLinksThatLeaveIt(t *testing.T) {

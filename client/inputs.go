@@ -17,7 +17,8 @@ import (
 
 // IgnoreFile, at the top of an input directory, lists what is not uploaded. It has
 // the syntax of .dockerignore. An upload for a task refuses a well-known store of
-// credentials, such as .env, unless the file has a line such as ".env" or "!.env" for it.
+// credentials, such as .env, unless the file has a line such as ".env" or "!.env" for it,
+// or a git repository that is uploaded too has the same content.
 const IgnoreFile = ".holdfastignore"
 
 // Input is a file or directory in a task's working directory. It has exactly one of
@@ -37,7 +38,7 @@ type Input struct {
 	FollowLinks bool `json:"follow_links,omitempty" doc:"With path, upload the targets of links that lead out of the directory"`
 
 	// Declared marks a Path that a workflow has declared as a whole, so that credentials in it
-	// need no line in IgnoreFile. A .env at its top is still left out.
+	// need no line in IgnoreFile. A .env at its top is still left out, unless git has it.
 	Declared bool `json:"-"`
 
 	Part BlobPart `json:"part,omitzero" doc:"Only for an array's item: its content is this part of blob, which holds many small files"`
@@ -117,6 +118,9 @@ func packDirectory(w io.Writer, dir string, follow bool, rules directoryRules) e
 	list, err := readIgnoreFile(dir)
 	if err != nil {
 		return err
+	}
+	if rules.found != nil {
+		list.includeTrackedDotenv(dir)
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
