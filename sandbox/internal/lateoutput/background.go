@@ -62,6 +62,9 @@ func (s *sorter) killOthers(pids []int) (spared bool) {
 		_ = unix.Kill(p.pid, unix.SIGSTOP) // it may have exited since
 	}
 	for _, p := range others {
+		if len(p.streams) > 0 && p.listens(false) {
+			p.logs = p.streams
+		}
 		_ = unix.Kill(p.pid, unix.SIGKILL)
 		s.killed[p.pid] = p
 	}

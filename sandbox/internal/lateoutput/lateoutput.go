@@ -11,7 +11,8 @@
 // one of the others may have kept their input open.
 //
 // The command fails if a filter has to be killed. With Remains.FailIfBusy, it also fails if another
-// process is killed while it computes or has an output open.
+// process is killed while it computes or has an output open. The standard output and error of a process
+// that listens on a TCP port are a server's log, and do not count.
 //
 // A shell that only waits for the reader of a named pipe is a filter too, and a sleep whose parent has
 // exited is none. A filter that listens on a socket is taken for a server, and killed like the others,

@@ -40,7 +40,10 @@ type process struct {
 	// These are set by readDescriptors.
 	reads, writes []string // pipes: as its standard input, or with a name; and all that it can write to
 	files         []string // regular files that it has open for writing
+	streams       []string // those files that are its standard output or error
 	sockets       []string // their inode numbers
+
+	logs []string // its streams, if it was a server when it was killed
 }
 
 func (p process) olderThan(other process) bool {
@@ -123,6 +126,9 @@ func (p *process) readDescriptors(commandStdin string) {
 		switch {
 		case kind == unix.S_IFREG && writable:
 			p.files = append(p.files, target)
+			if fd == "1" || fd == "2" {
+				p.streams = append(p.streams, target)
+			}
 		case kind == unix.S_IFREG:
 		case writable:
 			p.writes = append(p.writes, target)

@@ -44,6 +44,21 @@ func (s *sorter) idleServers(all map[int]process) (servers []process) {
 	return servers
 }
 
+// withoutServerLogs takes the logs of servers out of the files of all killed processes. A server never
+// finishes, so its log lacks no work. Its parents and children have only inherited that file.
+func withoutServerLogs(killed []process) []process {
+	var logs []string
+	for _, p := range killed {
+		logs = append(logs, p.logs...)
+	}
+	isLog := func(file string) bool { return slices.Contains(logs, file) }
+	killed = slices.Clone(killed)
+	for i, p := range killed {
+		killed[i].files = slices.DeleteFunc(slices.Clone(p.files), isLog)
+	}
+	return killed
+}
+
 // rootOf returns the ID of the topmost ancestor of a process among all, or its own.
 func rootOf(p process, all map[int]process) int {
 	for range len(all) { // reused IDs could form a cycle

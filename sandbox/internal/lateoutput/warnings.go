@@ -41,6 +41,7 @@ func inOrderOfIDs(processes map[int]process) []process {
 
 // judgeKilled names the killed process whose work is missing. computing is from findComputing.
 func (r Remains) judgeKilled(killed []process, computing *process) Outcome {
+	killed = withoutServerLogs(killed)
 	// The last sleep of a loop that was killed has only inherited its files.
 	writer := slices.IndexFunc(killed, func(p process) bool { return r.outputOf(p) != "" && p.name != "sleep" })
 	busy := slices.IndexFunc(killed, func(p process) bool { return p.active })
@@ -59,7 +60,7 @@ func (r Remains) judgeKilled(killed []process, computing *process) Outcome {
 		return Outcome{}
 	}
 	if r.FailIfBusy {
-		return Outcome{Message: message + ", or add --kill-background (kill_background) if its work does not matter", Failed: true}
+		return Outcome{Message: message + " (after a kill, if it would not end by itself), or add --kill-background (kill_background) if its work does not matter", Failed: true}
 	}
 	return Outcome{Message: message + " if its work matters"}
 }
