@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestTmpCanBeKept(t *testing.T) {
@@ -32,6 +34,23 @@ func TestTmpCanBeKept(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestKeptTmpLosesItsSockets(t *testing.T) {
+	v, top := smallVolume(t, 1<<20)
+	writeTree(t, top, map[string]string{"upper/tmp/app/file": "x"})
+	sockets := []string{"upper/tmp/app.sock", "upper/tmp/app/api.sock"}
+	for _, name := range sockets {
+		mustDo(t, unix.Mknod(filepath.Join(top, name), unix.S_IFSOCK|0o600, 0))
+	}
+	_, err := (&Overlay{Volume: v, KeepTmp: true}).prepareTmp(false)
+	mustDo(t, err)
+	for _, name := range sockets {
+		if _, err := os.Lstat(filepath.Join(top, name)); err == nil {
+			t.Errorf("%s remains", name)
+		}
+	}
+	wantTree(t, top, map[string]string{"upper/tmp/app/file": "x"})
 }
 
 func TestSandboxStartsAfterADeepTreeInTmp(t *testing.T) {
