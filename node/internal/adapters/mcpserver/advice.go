@@ -48,6 +48,12 @@ var toolTerms = translator{strings.NewReplacer(
 	"--max-cpus (resources.max_cpu_millis)", "max_cpu_millis",
 	"--pids (resources.pids)", "processes",
 	"--disk (disk_bytes)", "disk_mib",
+	"--memory above", "memory_mib above",
+	"--pids above", "processes above",
+	"delete files, or raise --memory", "delete files, or raise memory_mib",
+	"delete files, or raise --disk", "delete files, or raise disk_mib",
+	"if the program copes with that, use --tolerate-limits (tolerate_limits)", "the command itself exited with 0",
+	", or add --kill-background (kill_background) if its work does not matter", "",
 )}
 
 type translator struct{ terms *strings.Replacer }

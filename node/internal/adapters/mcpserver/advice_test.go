@@ -12,6 +12,7 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/work/workspace"
+	"holdfast/sandbox"
 )
 
 // Any message of a server can reach a model, so this translates all of the server's source.
@@ -77,5 +78,15 @@ func TestAdviceThatNoToolCanFollowIsReplaced(t *testing.T) {
 	}
 	if got := toolTerms.Replace(client.HostTraffic{Reason: client.DeniedServiceOtherPort}.Advice()); strings.Contains(got, "--") {
 		t.Errorf("%q names a flag", got)
+	}
+}
+
+func TestAdviceAtALimitNamesArguments(t *testing.T) {
+	var r sandbox.Result
+	r.Reason = sandbox.EndExit
+	full := sandbox.Shortage{Memory: true, PIDs: true, Space: "it became full: delete files, or raise --disk"}
+	r.AddShortage(full, sandbox.Limits{MemoryBytes: 1 << 20, PIDs: 4}, false)
+	if got := toolTerms.Replace(r.Message); !strings.Contains(r.Message, sandbox.TolerateAdvice) || strings.Contains(got, "--") {
+		t.Errorf("%q became %q", r.Message, got)
 	}
 }
