@@ -229,7 +229,7 @@ func (m *Method[Req, Resp]) Move(ctx context.Context, a *Attempt, bytes int64, r
 			return resp, nil
 		case err == nil, refused && refusal.Code == rpc.CodeForbidden:
 			return resp, err
-		case refused && refusal.Code == rpc.CodeInvalid:
+		case refused && (refusal.Code == rpc.CodeInvalid || refusal.Code == rpc.CodeNoSpace):
 			return resp, &worker.SpecError{Err: err}
 		}
 		failing += min(time.Since(began), longTry)

@@ -16,7 +16,7 @@ const (
 	CodeForbidden        // the peer may not ask this
 	CodeUnavailable      // definite: this node cannot do it now
 	CodeTooOld           // the peer's release lacks what the cluster uses
-	CodeNoSpace          // a workspace's disk is full
+	CodeNoSpace          // a workspace's disk is full, or those of the servers are
 	CodeChanged          // a workspace's file is not as the request expects
 )
 

@@ -20,6 +20,10 @@ import (
 // server deletes it after orphanAge.
 const copyLife = orphanAge / 2
 
+// ErrServersFull is in the error of a write for which too few servers have disk space.
+// Unlike a full quota, that is an outage of the cluster, and no fault of the writer's namespace.
+var ErrServersFull = errors.New("too few servers have disk space")
+
 // onMajority calls f for every voter, and returns once a majority has succeeded. It
 // then ends the context of the other calls, without waiting for them. running counts all calls.
 func (s *Store) onMajority(ctx context.Context, running *sync.WaitGroup, f func(ctx context.Context, voter string) error) error {
@@ -56,7 +60,9 @@ func (s *Store) onMajority(ctx context.Context, running *sync.WaitGroup, f func(
 		}
 	}
 	if hasCode(failure, rpc.CodeOverloaded) {
-		return pipeline.Errorf(client.CodeStorageFull, "too few servers have space (%v): free some, or run 'holdfast storage prune'", failure)
+		full := pipeline.Errorf(client.CodeStorageFull, "too few servers have space (%v): free some, or run 'holdfast storage prune'", failure)
+		full.Cause = ErrServersFull
+		return full
 	}
 	return pipeline.Errorf(client.CodeUnavailable, "only %d of %d servers could store the content: %v", succeeded, len(voters), failure)
 }

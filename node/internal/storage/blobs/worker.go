@@ -21,6 +21,9 @@ func AttemptError(err error) error {
 		if e.Code == client.CodeUnavailable {
 			return rpc.Errorf(rpc.CodeUnavailable, "%s", e.Detail)
 		}
+		if errors.Is(e, ErrServersFull) {
+			return rpc.Errorf(rpc.CodeNoSpace, "%s", e.Detail)
+		}
 		return rpc.Errorf(rpc.CodeInvalid, "%s", e.Detail)
 	}
 	if e, ok := errors.AsType[*fsm.RefusedError](err); ok && e.Code != fsm.CodeUnavailable {

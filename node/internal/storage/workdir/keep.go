@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/worker"
 	"holdfast/node/internal/lib/outcome"
+	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/storage/blobs"
 	"holdfast/node/internal/storage/bucketoutput"
 )
@@ -24,6 +26,10 @@ import (
 
 // keepPace is slow, because each try reads all outputs.
 var keepPace = poll.Pace{Min: time.Second, Max: 15 * time.Second}
+
+// fullServersKeep is the least time for which a worker keeps outputs while the servers' disks are full.
+// Short tasks would otherwise fail within seconds, and be followed by the rest of their array.
+const fullServersKeep = time.Hour
 
 var keepingOutputs = outcome.Define(outcome.Activity{
 	Code:    "outputs_waiting",
@@ -40,6 +46,7 @@ type keeper struct {
 	failure atomic.Pointer[string]
 	failing atomic.Int32 // steps
 	hide    func()
+	extend  sync.Once
 }
 
 func newKeeper(a *attempt.Attempt) *keeper {
@@ -66,11 +73,22 @@ func (k *keeper) persist(ctx context.Context, step func() error) error {
 			k.failing.Add(1)
 		}
 		a.Host.Outcomes.Report(keepingOutputs, k.subject, err)
-	}, step)
+	}, func() error {
+		err := step()
+		k.extendIfServersFull(err)
+		return err
+	})
 	if failed && k.failing.Add(-1) == 0 {
 		a.Host.Outcomes.Report(keepingOutputs, k.subject, nil)
 	}
 	return err
+}
+
+// extendIfServersFull makes the attempt wait for fullServersKeep, counted from the first such error.
+func (k *keeper) extendIfServersFull(err error) {
+	if refusal, refused := errors.AsType[*rpc.Error](err); refused && refusal.Code == rpc.CodeNoSpace {
+		k.extend.Do(func() { k.attempt.KeepFor(fullServersKeep) })
+	}
 }
 
 // storeOrKeep stores an archive in the cluster.

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -99,5 +100,37 @@ func TestWorkerWithASmallDisk(t *testing.T) {
 	secretOK(t, admin.RemoveNode(ctx, worker.ID()))
 	if log, err := blobRead(admin.Output(ctx, last.ID, client.OutputOptions{})); err != nil || int64(len(log)) != last.Result.StdoutBytes {
 		t.Errorf("%d bytes are left of the removed worker's last log: %v", len(log), err)
+	}
+}
+
+// guards P16
+func TestShortTaskWaitsForAServersFullDisk(t *testing.T) {
+	suite.Mark(t, suite.Cluster)
+	t.Parallel()
+	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
+		t.Skip("mounting a small disk needs root")
+	}
+	n := nodetest.Start(t, 1, onOwnDisk(t))[0]
+	nodetest.StartWorker(t, n)
+	ctx, c := t.Context(), n.Admin
+	free := fillDisk(t, n.Config.Data, 6<<20)
+
+	spec := client.TaskSpec{Command: []string{"sh", "-c", "echo whole >out"}, Outputs: []string{"out"}, Constraints: nodetest.OnWorkers()}
+	id := accessMust(c.Submit(ctx, spec))(t).ID
+	nodetest.Eventually(t, func() error {
+		task := accessMust(c.Get(ctx, id))(t)
+		if task.Terminal() {
+			t.Fatalf("the task has %s on a full disk: %s", task.State, task.Result.Message)
+		}
+		_, rest, _ := strings.Cut(task.Waiting, "kept until ")
+		date, _, _ := strings.Cut(rest, ",")
+		if until, err := time.Parse("2006-01-02 15:04 MST", date); err != nil || time.Until(until) < 30*time.Minute {
+			return fmt.Errorf("it waits for %q", task.Waiting)
+		}
+		return nil
+	})
+	free()
+	if task := accessMust(c.Wait(ctx, id))(t); task.State != "succeeded" {
+		t.Errorf("with space again: %+v", task.Result)
 	}
 }
