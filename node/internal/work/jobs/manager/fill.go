@@ -3,6 +3,7 @@ package manager
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/share"
+	"holdfast/node/internal/storage/blobs"
 )
 
 // filling plans a late step, as a submission plans the others.
@@ -46,7 +48,8 @@ func (m *Manager) PlanFill(ctx context.Context, owner *pipeline.Caller, j *fsm.J
 	reuse, err := f.complete(ctx)
 	if err != nil {
 		p := problem.From(err)
-		if ctx.Err() != nil || mayPass(p) && p.Code() != client.CodeStorageFull {
+		overQuota := p.Code() == client.CodeStorageFull && !errors.Is(p.Cause, blobs.ErrServersFull)
+		if ctx.Err() != nil || mayPass(p) && !overQuota {
 			return cmd, err
 		}
 		cmd.Failed, cmd.Note = true, asNote(faultsOf(p))

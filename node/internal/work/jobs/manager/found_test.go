@@ -446,3 +446,18 @@ func TestCopiesOfFoundFilesLastAsLongAsTheirJob(t *testing.T) {
 		t.Error("they outlive it")
 	}
 }
+
+func TestItemsWaitForAServersFullDisk(t *testing.T) {
+	r := newSplitRig(t)
+	id := r.submitSpec(r.parse("- {name: split}\n- {name: work, each_from: split, each_file: 'parts/*'}"))
+	r.runQueued()
+	r.advance()
+
+	r.Host.Disk.SetUnwritten(1 << 60)
+	if cmd, err := r.PlanFill(t.Context(), r.caller, r.job(id), 1); err == nil {
+		t.Fatalf("on a full disk, the step is decided: failed is %v, with the note %q", cmd.Failed, cmd.Note)
+	}
+	r.Host.Disk.SetUnwritten(0)
+	r.settle()
+	r.wantResult(id, "work", "parts/a(parts/a=A) parts/b(parts/b=B) parts/c(parts/c=C)")
+}
