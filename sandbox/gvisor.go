@@ -171,7 +171,11 @@ func (g *GVisor) Ability() Ability {
 	case errNoAgent:
 		return *r.add(NeedNote, AbilityGVisor, false, g.trial.Error(), "call node.RunIfAgent first in main")
 	}
-	return *r.add(NeedOptional, AbilityGVisor, false, g.trial.Error(), RemedyGVisor)
+	remedy := RemedyGVisor
+	if g.worked.Load() {
+		remedy = "it has worked here before, and the node tries it again by itself; check whether the machine is overloaded"
+	}
+	return *r.add(NeedOptional, AbilityGVisor, false, g.trial.Error(), remedy)
 }
 
 // WithGVisor adds its ability to those of Runtime.Abilities, whose last one stays the last.

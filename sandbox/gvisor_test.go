@@ -90,3 +90,13 @@ func TestGuestsCauseOfDeath(t *testing.T) {
 		}
 	}
 }
+
+func TestGVisorThatHasWorkedNeedsNoInstallation(t *testing.T) {
+	g := &GVisor{trial: errors.New("gVisor did not start within 30s")}
+	for _, worked := range []bool{false, true} {
+		g.worked.Store(worked)
+		if a := g.Ability(); a.Available || (a.Remedy == RemedyGVisor) == worked {
+			t.Errorf("has worked: %t, and its ability is %+v", worked, a)
+		}
+	}
+}
