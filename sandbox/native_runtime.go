@@ -188,7 +188,8 @@ func (r *Runtime) Start(ctx context.Context, spec Spec, out Streams) (*Sandbox, 
 	if err := r.reserve(ctx, s); err != nil {
 		return nil, err
 	}
-	if s.reused = s.reuse(spec, out, task) == nil; s.reused {
+	s.reused = s.reuse(spec, out, task) == nil
+	if s.reused {
 		if !spec.proof() {
 			r.reusedStarts.Add(1)
 		}
