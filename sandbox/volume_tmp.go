@@ -7,14 +7,15 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/sandbox/internal/linux"
 )
 
 // In a writable root, /tmp is a directory like any other, because rename fails between
 // mounts. Unless it is to be kept, a file on the volume marks it as temporary.
 const volumeTmpMark = "tmp-is-temporary"
 
-// maxSocketSearchEntries bounds the delay of a start with a large /tmp. The search is breadth-first,
-// because sockets are near the top.
+// maxSocketSearchEntries bounds the delay of a start with a large /tmp.
 const maxSocketSearchEntries = 5000
 
 // HasTemporaryTmp reports whether /tmp in the upper layer is to be left out of a copy,
@@ -37,8 +38,8 @@ func (v *Volume) dropTemporaryTmp() error {
 
 // prepareTmp reports whether /tmp is to be a directory of the tree.
 func (o *Overlay) prepareTmp(writable bool) (inTree bool, err error) {
-	if o.KeepTmp {
-		removeSockets(o.Volume.upper, "tmp")
+	if o.KeepTmp { // nothing listens on an earlier sandbox's sockets, and a server could not bind their paths
+		linux.RemoveSockets(o.Volume.upper, "tmp", maxSocketSearchEntries)
 	}
 	if o.KeepTmp || !writable || !o.Volume.onDisk {
 		return o.KeepTmp, o.Volume.dropTemporaryTmp()
@@ -48,31 +49,6 @@ func (o *Overlay) prepareTmp(writable bool) (inTree bool, err error) {
 		return false, nil
 	}
 	return err == nil, err
-}
-
-// removeSockets deletes the sockets that an earlier sandbox left in a kept /tmp. Nothing listens on them,
-// and a server that expects a fresh /tmp after a restart would fail to bind its path.
-// Errors are ignored, because the sandbox must start whatever its user has put there.
-func removeSockets(layer *os.Root, top string) {
-	left := maxSocketSearchEntries
-	for queue := []string{top}; len(queue) > 0 && left > 0; queue = queue[1:] {
-		dir, err := layer.OpenFile(queue[0], os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
-		if err != nil {
-			continue
-		}
-		entries, _ := dir.ReadDir(left)
-		dir.Close()
-		left -= len(entries)
-		for _, entry := range entries {
-			name := filepath.Join(queue[0], entry.Name())
-			switch {
-			case entry.Type() == fs.ModeSocket:
-				_ = layer.Remove(name)
-			case entry.IsDir() && len(name) < len(unix.RawSockaddrUnix{}.Path):
-				queue = append(queue, name)
-			}
-		}
-	}
 }
 
 // resetTmp leaves in /tmp only what the image has there.
