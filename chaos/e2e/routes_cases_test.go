@@ -249,6 +249,8 @@ func accountCases() []routeCase {
 		{action: "submit-authorization", body: "a=" + long, media: form, status: http.StatusBadRequest},
 		{action: "redeem-grant", body: "grant_type=authorization_code&code=" + long, media: form, status: http.StatusBadRequest},
 		{action: "create-token", body: `{"role":"viewer","namespace":"greedy"}`},
+		{action: "list-held-work"},
+		{action: "release-held-work", body: `{"name":"t#"}`, status: http.StatusNotFound}, // only a restore holds work
 		{action: "get-settled", status: http.StatusServiceUnavailable}, // one voter is too few
 		{action: "can-i", on: "submit-task"},
 		{action: "register-client", body: `{"client_name":"c#","redirect_uris":["http://127.0.0.1:1/"]}`},
@@ -281,7 +283,7 @@ func clusterCases() []routeCase {
 		get-cluster get-activity get-clock accept-clock-gap reset-clock get-demand get-integrity transfer-leadership list-events get-network
 		get-policy set-policy diff-policy list-policy-history rollback-policy
 		list-settings change-settings diff-settings list-settings-history rollback-settings save-snapshot restore-snapshot preview-restore
-		take-over list-held-work release-held-work
+		take-over
 		get-ca retire-ca rotate-ca get-seal get-keyring rotate-keyring list-grades run-grade get-grade get-metrics`)
 }
 
