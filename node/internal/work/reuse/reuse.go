@@ -37,7 +37,8 @@ type array struct {
 // arrayOf returns false for an attempt that must have a new sandbox.
 func arrayOf(a *attempt.Attempt) (array, bool) {
 	spec := a.Spec
-	inArray := spec.Element != nil && (spec.Element.ArraySize > 1 || spec.Items != nil) // one with a key states no size
+	// An array with a key states no size.
+	inArray := spec.Element != nil && (spec.Element.ArraySize > 1 || spec.Items != nil)
 	chosen := spec.Shape.BatchSize > 0 || spec.Shape.Unbatched // by --batch
 	key := array{spec.Shape.Namespace, a.Owner, spec.Shape.Step, spec.Shape.MemoryBytes}
 	return key, inArray && !chosen && spec.Runtime == "" && a.Owner != ""
