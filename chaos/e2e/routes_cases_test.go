@@ -251,7 +251,7 @@ func accountCases() []routeCase {
 		{action: "create-token", body: `{"role":"viewer","namespace":"greedy"}`},
 		{action: "list-held-work"},
 		{action: "release-held-work", body: `{"name":"t#"}`, status: http.StatusNotFound}, // only a restore holds work
-		{action: "get-settled", status: http.StatusServiceUnavailable}, // one voter is too few
+		{action: "get-settled", status: http.StatusServiceUnavailable},                    // one voter is too few
 		{action: "can-i", on: "submit-task"},
 		{action: "register-client", body: `{"client_name":"c#","redirect_uris":["http://127.0.0.1:1/"]}`},
 	},
