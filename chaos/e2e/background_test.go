@@ -59,12 +59,16 @@ func TestBackgroundPrograms(t *testing.T) {
 
 func givesWantedResult(m *machines, runtime string, await bool, script, check string) bool {
 	m.dir = m.TempDir()
-	out := m.holdfast("run", "--runtime", runtime, "--image", "tools:1", "--memory", "512MiB", fmt.Sprint("--await-background=", await),
+	out, err := m.try("", "run", "--runtime", runtime, "--image", "tools:1", "--memory", "512MiB", fmt.Sprint("--await-background=", await),
 		fmt.Sprint("--kill-background=", !await), "--output", "o/", "--", "bash", "-c", "mkdir -p o; : >o/x; "+script)
+	if err != nil {
+		m.contains(out, "was killed after the command exited")
+		return false
+	}
 	m.ok(os.WriteFile(filepath.Join(m.dir, "stdout"), []byte(cliMessage.ReplaceAllString(out, "")), 0o600))
 	cmd := exec.CommandContext(m.ctx, "sh", "-c", check)
 	cmd.Dir = m.dir
-	err := cmd.Run()
+	err = cmd.Run()
 	m.Logf("right: %v, %q", err == nil, cliMessage.FindAllString(out, -1))
 	return err == nil
 }

@@ -13,11 +13,8 @@ def work(s):
 // backgroundPrograms leave a process behind. No rule serves them all: the loser of a race needs a kill,
 // and a job without "wait" needs time.
 //
-// For each runtime, the first mark is the outcome by default, and the second that with --await-background:
-//
-//   - the result that the author wants
-//   - another result; with a + beside it, the row is a conflict between 0.10.0 and 0.11.0
-//     ~  either, depending on timing
+// For each runtime, the first mark is the outcome with --kill-background, and the second that with --await-background.
+// A plus is the result that the author wants, a minus is another result or a failed task, and a tilde is either, depending on timing.
 var backgroundPrograms = []struct {
 	name           string
 	native, gvisor string
@@ -64,7 +61,7 @@ mkfifo f; python3 h.py & seq 1000 >f`},
 		`seq 300000 >/tmp/i; for i in 1 2 3; do sort -n /tmp/i >o/r & ((i%2)) || wait; done`},
 	{"pipe-while-wait", "~+", "~+", hasLines("o/r", 400000),
 		`seq 400000 >/tmp/i; echo r | while read n; do sort -n /tmp/i >o/$n & done; wait`},
-	{"tail-f", "~+", "~+", hasLines("o/r", 1000),
+	{"tail-f", "~-", "~-", hasLines("o/r", 1000),
 		`touch log; tail -s 0.1 -f log >o/r & sleep 0.5; seq 1000 >>log`},
 	{"tail-pid", "~+", "~+", hasLines("stdout", 100000),
 		`touch log; tail -s 0.1 --pid $$ -f log & sleep 0.5; seq 100000 >>log`},
