@@ -14,7 +14,8 @@ import (
 // notice, such as that of a rollback, because a client may show its model only one of them.
 func (c *call) respond(out any, err error, notice string) (*mcp.CallToolResult, any, error) {
 	content := append([]mcp.Content{&mcp.TextContent{Text: resultText(out)}}, c.images...)
-	result := &mcp.CallToolResult{IsError: c.failed, Content: content}
+	// The SDK fills StructuredContent only for a success, but a failed command has a result too.
+	result := &mcp.CallToolResult{IsError: c.failed, Content: content, StructuredContent: out}
 	if notice == "" {
 		return result, out, err
 	}
@@ -23,6 +24,7 @@ func (c *call) respond(out any, err error, notice string) (*mcp.CallToolResult, 
 	}
 	result.Content = append(result.Content, &mcp.TextContent{Text: "Notice: " + notice})
 	members, err := withNotice(out, notice)
+	result.StructuredContent = members
 	return result, members, err
 }
 
