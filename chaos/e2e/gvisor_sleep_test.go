@@ -173,7 +173,7 @@ func TestGVisorLeavesStoppedJobsStopped(t *testing.T) {
 	suite.Mark(t, suite.Full)
 	t.Parallel()
 	m := startMachines(t, 1)
-	m.createMachine("dev")
+	m.createMachine("dev", "--tolerate-limits")
 	// With this many processes, the guard stops them all while it kills the largest.
 	const script = `for i in 1 2 3 4 5; do sleep 600 >/dev/null 2>&1 & done; job=$!; kill -STOP $job; sleep 2
 dd if=/dev/zero of=/dev/null bs=160M count=9; sleep 0.2; cut -d ' ' -f 3 /proc/$job/stat`

@@ -161,20 +161,21 @@ func TestRuntimesKeepLeftoversBesideTasks(t *testing.T) {
 	suite.Mark(t, suite.Full)
 	s := startSharedNodes(t)
 	s.holdfast("nodes", "cordon", s.cluster.Nodes[1].ID)
-	for _, name := range []string{"tmp", "shm", "result", "empty"} {
+	for _, name := range []string{"shm", "other-shm", "result", "tmp"} {
 		s.holdfast("workspace", "create", name, "--runtime", "native", "--image", "box:1", "--memory", "64MiB")
 	}
 	s.holdfast("nodes", "uncordon", s.cluster.Nodes[1].ID) // without another place, they would keep theirs for five minutes
-	s.sh("tmp", "echo kept >/tmp/file", "")
 	s.sh("shm", "echo kept >/dev/shm/file", "")
+	s.sh("other-shm", "echo kept >/dev/shm/file", "")
 	s.holdfast("workspace", "exec", "result", "--detach", "--tag", "build", "--", "echo", "built")
-	s.sh("empty", "sleep 2", "") // it is the last to become idle
+	s.sh("tmp", "echo kept >/tmp/file; sleep 2", "") // it is the last to become idle
 
-	s.Log("a job that needs the place of one workspace gets that of the empty one")
+	s.Log("a job that needs the place of one workspace gets that of the one that loses nothing")
 	s.sbatch("--wait", "--mem", "1000M", "--wrap", "true")
-	s.contains(s.holdfast("workspace", "get", "empty"), "to free its node's memory")
-	s.sh("tmp", "cat /tmp/file; rm /tmp/file", "kept\n")
+	s.contains(s.holdfast("workspace", "get", "tmp"), "to free its node's memory")
+	s.contains(s.holdfast("workspace", "exec", "tmp", "--", "cat", "/tmp/file"), "kept\n")
 	s.sh("shm", "cat /dev/shm/file; rm /dev/shm/file", "kept\n")
+	s.sh("other-shm", "cat /dev/shm/file; rm /dev/shm/file", "kept\n")
 	s.contains(s.holdfast("workspace", "attach", "result", "build"), "built\n")
 
 	s.Log("now the others make way too")
