@@ -42,7 +42,7 @@ type Call struct {
 
 // Call makes a transfer with the server that should be fastest, and goes on to the others
 // if that one fails or falls far behind. The caller holds a turn. An *rpc.Error with
-// CodeInvalid or CodeForbidden is final, and CodeNotFound is what every server said.
+// CodeInvalid, CodeForbidden or CodeNoSpace is final, and CodeNotFound is what every server said.
 func (n *Node) Call(ctx context.Context, peers *rpc.Client, c Call) error {
 	routes := entry(&n.routes, c.Method, newRoutes)
 	untried := slices.Clone(c.Servers)
@@ -64,8 +64,8 @@ func (n *Node) Call(ctx context.Context, peers *rpc.Client, c Call) error {
 		if err == nil && c.Verify != nil {
 			err = c.Verify()
 		}
-		switch code := codeOf(err); {
-		case err == nil, ctx.Err() != nil, code == rpc.CodeInvalid, code == rpc.CodeForbidden:
+		switch {
+		case err == nil, ctx.Err() != nil, isFinal(codeOf(err)):
 			return err
 		case errors.Is(err, errSilent), errors.Is(err, errLagging):
 			slow = append(slow, server)
@@ -74,6 +74,11 @@ func (n *Node) Call(ctx context.Context, peers *rpc.Client, c Call) error {
 		}
 	}
 	return failure
+}
+
+// isFinal reports whether every other server would refuse too.
+func isFinal(code rpc.Code) bool {
+	return code == rpc.CodeInvalid || code == rpc.CodeForbidden || code == rpc.CodeNoSpace
 }
 
 // codeOf returns 0 for an error that no server gave.
@@ -134,7 +139,7 @@ func (t *try) run(parent context.Context, peers *rpc.Client, transfer rpc.Transf
 	case errors.Is(err, errLagging):
 		t.routes.end(t.server, sample{began, unfinishedFactor * time.Since(began), size}, false)
 	default:
-		blameless := parent.Err() != nil || code == rpc.CodeInvalid || code == rpc.CodeForbidden || code == rpc.CodeNotFound
+		blameless := parent.Err() != nil || isFinal(code) || code == rpc.CodeNotFound
 		t.routes.end(t.server, sample{}, !blameless)
 	}
 	return err

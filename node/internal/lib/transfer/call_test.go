@@ -140,6 +140,7 @@ func TestWhichFailureIsReported(t *testing.T) {
 		"one may have it":     {lacks, down, 0},
 		"one knows the cause": {down, server{refusal: rpc.CodeUnavailable}, rpc.CodeUnavailable},
 		"a final refusal":     {server{refusal: rpc.CodeInternal}, server{refusal: rpc.CodeInvalid}, rpc.CodeInvalid},
+		"full servers":        {server{refusal: rpc.CodeInternal}, server{refusal: rpc.CodeNoSpace}, rpc.CodeNoSpace},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			err := newCluster(t, map[string]server{"a": want.a, "b": want.b}).read(t.Context())
