@@ -11,6 +11,7 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
+	"holdfast/client/poll"
 	"holdfast/client/sealed"
 	"holdfast/consensus/storage"
 	"holdfast/fsm"
@@ -32,6 +33,7 @@ func upgradedServer(t *testing.T) (*Node, *client.Client) {
 	noError(Init(t.Context(), cfg))(t)
 	n := startParts(t, cfg, withoutSandboxes(nil))
 	until(t, "the feature level", func() error { return n.state.RequireLevel(fsm.FeatureLevel, "the test").Err() })
+	poll.True(t, "it leads", func() bool { return n.group.Leader().Self })
 	return n, socketClient(t, n)
 }
 
