@@ -140,5 +140,6 @@ func TestInteropHungShareInAGVisorWorkspace(t *testing.T) {
 	m.contains(m.holdfast("workspace", "stop", "dev"), "its processes could not be kept", hung)
 
 	m.ok(server.Signal(syscall.SIGCONT))
+	m.holdfast("workspace", "start", "dev") // otherwise the next command would fail for the lost processes
 	m.contains(m.holdfast("workspace", "exec", "dev", "--", "cat", "/file", "/share/data"), "kept\ntext\n")
 }
