@@ -9,7 +9,7 @@ def place():
 
 
 executor = submitit.SlurmExecutor(folder="logs")
-executor.update_parameters(nodes=3, ntasks_per_node=2, gpus_per_node=1, time=2, mem="1G")
+executor.update_parameters(nodes=3, ntasks_per_node=2, gpus_per_node=1, time=10, mem="1G")
 for result in executor.submit(place).results():
     print(result)
 END
