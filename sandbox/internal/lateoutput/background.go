@@ -65,6 +65,7 @@ func (s *sorter) killOthers(pids []int) (spared bool) {
 		if len(p.streams) > 0 && p.listens(false) {
 			p.logs = p.streams
 		}
+		p.killedAt = ticksSinceBoot()
 		_ = unix.Kill(p.pid, unix.SIGKILL)
 		s.killed[p.pid] = p
 	}

@@ -209,3 +209,20 @@ func TestServerThatPollsAtTheKillIsNotNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestProcessThatTheExitHasWokenIsNotNamed(t *testing.T) {
+	for name, c := range map[string]struct {
+		killed process
+		named  bool
+	}{
+		"a resource tracker":    {process{ticks: 3, startedAt: 700}, false},
+		"a solver":              {process{ticks: 280, startedAt: 700}, true},
+		"a loop of commands":    {process{ticks: 3, childTicks: 200, startedAt: 700}, true},
+		"work that starts last": {process{ticks: 2, startedAt: 997}, true},
+	} {
+		c.killed.active, c.killed.killedAt = true, 1000
+		if got := (Remains{OnlyFilters: true}).judgeKilled([]process{c.killed}, nil); (got.Message != "") != c.named {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}

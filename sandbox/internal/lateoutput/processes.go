@@ -43,7 +43,9 @@ type process struct {
 	streams       []string // those files that are its standard output or error
 	sockets       []string // their inode numbers
 
-	logs []string // its streams, if it was a server when it was killed
+	// These are set when it is killed.
+	logs     []string // its streams, if it was a server
+	killedAt int      // in ticks
 }
 
 func (p process) olderThan(other process) bool {
