@@ -72,6 +72,10 @@ test: deps build ## Install what the tests need, and run all but the cluster tes
 test-cluster: deps build ## Run the tests that start clusters (also the slowest: FULL=1)
 	@$(call run_suite,cluster,0,$(WAITING))
 
+# With the race detector, the clusters of four packages would starve each other on two cores.
+ifneq ($(FULL),)
+test-race: PARALLEL = 2
+endif
 .PHONY: test-race
 test-race: deps build ## Run the packages that have concurrency with the race detector, shuffled
 	@$(call run_suite,race,1,-race -shuffle=on)
