@@ -137,6 +137,7 @@ func (m *machine) countLiveTokens(namespace string) (n int) {
 // dropToken deletes a token and the rows that refer to it.
 func (m *machine) dropToken(id string) bool {
 	m.rememberToken(id)
+	m.recordLastSecret(id)
 	DropBindings(m, "token:"+id)
 	TokenUsages.Delete(m, id)
 	TokenOrigins.Delete(m, id)

@@ -37,7 +37,7 @@ func TestPersonalTokenIsItsUser(t *testing.T) {
 		turn{"of another", CmdCreateToken, personalToken("other", "user:colleague", 0), OK},
 		turn{"a role of its own", CmdBind, Binding{"token:p", DefaultNamespace, "viewer"}, CodeInvalid},
 		turn{"a renewal", CmdRenewToken, RenewToken{"p", r.now + 9*second}, CodeConflict},
-		turn{"the end of its user", CmdDeleteUser, DeleteUser{"u"}, OK},
+		turn{"the end of its user", CmdDeleteUser, DeleteUser{Name: "u"}, OK},
 	)
 	for id, want := range map[string]bool{"p": false, "ci": true, "other": true} {
 		if _, exists := FindToken(r.s, id); exists != want {
@@ -162,7 +162,7 @@ func TestDeletedNamesakesKeepOnlyTheRolesThatBothHad(t *testing.T) {
 		want []Binding
 	}{{"viewer", []Binding{{Namespace: AllNamespaces, Role: "viewer"}, lab}}, {"admin", []Binding{lab}}} {
 		r.addUser(User{Name: "ann", Role: c.role, Groups: []string{"lab"}})
-		r.ok(CmdDeleteUser, DeleteUser{"ann"})
+		r.ok(CmdDeleteUser, DeleteUser{Name: "ann"})
 		if f, _ := FormerOwners.Get(r.s, "deleted:ann"); !slices.Equal(f.Roles, c.want) {
 			t.Errorf("after the %s: %+v", c.role, f.Roles)
 		}
@@ -176,7 +176,7 @@ func TestSignInNeedsTheAccountThatWasChecked(t *testing.T) {
 		want      Code
 	}{
 		"nothing":     {func(*rig, *CreateSession) {}, OK},
-		"a deletion":  {func(r *rig, c *CreateSession) { r.ok(CmdDeleteUser, DeleteUser{"u"}); c.Epoch = "" }, CodeTokenBad},
+		"a deletion":  {func(r *rig, c *CreateSession) { r.ok(CmdDeleteUser, DeleteUser{Name: "u"}); c.Epoch = "" }, CodeTokenBad},
 		"a new epoch": {func(_ *rig, c *CreateSession) { c.Epoch = "0" }, CodeTokenBad},
 		"disabling": {func(r *rig, _ *CreateSession) {
 			r.ok(CmdPutUser, PutUser{IfRevision: "1", User: User{Name: "u", Revision: "2", Epoch: "1", Disabled: true, Credentials: Sealed{KeyID: "k"}}})

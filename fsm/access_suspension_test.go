@@ -53,14 +53,14 @@ func TestWhatSuspendsKeys(t *testing.T) {
 		change func(*rig)
 		want   string
 	}{
-		"deleting the user":    {func(r *rig) { r.ok(CmdDeleteUser, DeleteUser{"ann"}) }, allKeys},
+		"deleting the user":    {func(r *rig) { r.ok(CmdDeleteUser, DeleteUser{Name: "ann"}) }, allKeys},
 		"disabling the user":   {func(r *rig) { r.setDisabled("user:bob", "ann", true) }, allKeys},
 		"disabling another":    {func(r *rig) { r.setDisabled("user:ann", "bob", true) }, ""},
 		"revoking a key":       {func(r *rig) { r.ok(CmdRevokeToken, RevokeToken{"ci"}) }, belowCI},
 		"a key revokes itself": {func(r *rig) { r.as("token:ci", CmdRevokeToken, RevokeToken{"ci"}) }, belowCI},
 		"its creator calls":    {func(r *rig) { r.as("token:ci", CmdRevokeToken, RevokeToken{"child"}) }, "guest grandchild"},
 		"its successor calls":  {func(r *rig) { r.as("token:child", CmdRevokeToken, RevokeToken{"ci"}) }, ""},
-		"the user's key calls": {func(r *rig) { r.as("token:child", CmdDeleteUser, DeleteUser{"ann"}) }, "ci spot"},
+		"the user's key calls": {func(r *rig) { r.as("token:child", CmdDeleteUser, DeleteUser{Name: "ann"}) }, "ci spot"},
 		"a later call reaches a spared key": {func(r *rig) {
 			r.as("token:child", CmdRevokeToken, RevokeToken{"ci"})
 			r.setDisabled("user:bob", "ann", true)
@@ -107,7 +107,7 @@ func TestSuspensionEndsWithItsLastCause(t *testing.T) {
 	r.setDisabled("user:bob", "ann", false)
 	r.wantSuspended(belowCI)
 	r.ok(CmdTransferKeys, TransferKeys{Keys: []string{"token:child", "token:grandchild", "invitation:guest", "token:laptop"}, To: "user:bob"})
-	r.ok(CmdDeleteUser, DeleteUser{"ann"})
+	r.ok(CmdDeleteUser, DeleteUser{Name: "ann"})
 	r.wantSuspended("spot")
 	r.ok(CmdRevokeToken, RevokeToken{"child"}) // what moved with it is still its own
 	r.wantSuspended("guest grandchild spot")
@@ -134,7 +134,7 @@ func TestSuspensionGoesWithItsKey(t *testing.T) {
 	r := newIssuerRig(t, FeatureLevel)
 	r.ok(CmdPutNamespace, PutNamespace{Name: "lab"})
 	r.issue("confined", "user:ann", withTerms(TokenTerms{Namespace: "lab"}))
-	r.ok(CmdDeleteUser, DeleteUser{"ann"})
+	r.ok(CmdDeleteUser, DeleteUser{Name: "ann"})
 	r.ok(CmdDeleteNamespace, DeleteNamespace{Name: "lab"})
 	r.ok(CmdRevokeToken, RevokeToken{"spot"})
 	guest, _ := Users.Get(r.s, "guest")
@@ -159,8 +159,8 @@ func TestUpgradeSuspendsNoKey(t *testing.T) {
 func TestDeletedIdentityIsRefusedUntilAdmitted(t *testing.T) {
 	r := newIssuerRig(t, FeatureLevel)
 	again := PutUser{User: User{Name: "renamed", Issuer: "idp", Subject: "1", Revision: "1", Credentials: Sealed{KeyID: "k"}}}
-	r.ok(CmdDeleteUser, DeleteUser{"ann"})
-	r.ok(CmdDeleteUser, DeleteUser{"bob"})
+	r.ok(CmdDeleteUser, DeleteUser{Name: "ann"})
+	r.ok(CmdDeleteUser, DeleteUser{Name: "bob"})
 	r.addUser(User{Name: "bob"})
 	r.addUser(User{Name: "ann", Issuer: "idp", Subject: "2"})
 	if code := r.do(CmdPutUser, again).Code; code != CodeForbidden {
@@ -186,7 +186,7 @@ func TestKeyOfTwoDisabledUsersWaitsForBoth(t *testing.T) {
 
 func TestRestoreKeepsWhatBecameOfKeys(t *testing.T) {
 	r := newIssuerRig(t, FeatureLevel)
-	r.ok(CmdDeleteUser, DeleteUser{"ann"})
+	r.ok(CmdDeleteUser, DeleteUser{Name: "ann"})
 	r.moveToNewCluster()
 	r.wantSuspended("guest child ci grandchild")
 	if _, refused := FindRefusedIdentity(r.s, "idp", "1"); !refused {

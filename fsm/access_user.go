@@ -137,7 +137,11 @@ func (c *PutUser) featureLevel() uint32 {
 // Their keys are suspended, and their identity at a provider is refused.
 type DeleteUser struct {
 	Name string `cbor:"1,keyasint"`
+	// PasswordID tells the user's last password from earlier ones, and says nothing about it. From PartialRestoreLevel.
+	PasswordID string `cbor:"810,keyasint,omitempty"`
 }
+
+func (c *DeleteUser) featureLevel() uint32 { return levelIf(c.PasswordID != "", PartialRestoreLevel) }
 
 // CountFailure counts a failed attempt. It stores nothing for an unknown user.
 type CountFailure struct {

@@ -109,7 +109,7 @@ func TestInventoryListsWork(t *testing.T) {
 	r.wantOwned("user:u", all)
 	r.wantOwned("token:ci", all)
 	r.wantOwned("token:child", "[token grandchild invitation guest task t1]")
-	r.ok(CmdDeleteUser, DeleteUser{"u"})
+	r.ok(CmdDeleteUser, DeleteUser{Name: "u"})
 	r.wantOwned("deleted:u", all)
 	r.wantOwned("user:u", "[]")
 	replay(t, r, 3)
@@ -121,7 +121,7 @@ func TestNobodyIsRememberedBelowInventoryLevel(t *testing.T) {
 	r.s.m.cluster.Level = InventoryLevel - 1
 	r.issue("ci", "user:u")
 	r.ok(CmdRevokeToken, RevokeToken{"ci"})
-	r.ok(CmdDeleteUser, DeleteUser{"u"})
+	r.ok(CmdDeleteUser, DeleteUser{Name: "u"})
 	if rows := FormerOwners.List(r.s, ""); len(rows) > 0 {
 		t.Errorf("%+v", rows)
 	}
@@ -160,7 +160,7 @@ func TestFormerOwnersGoWithTheirNamespace(t *testing.T) {
 	r.ok(CmdPutNamespace, PutNamespace{Name: "lab"})
 	r.issue("confined", "user:u", func(c *CreateToken) { c.Terms = &TokenTerms{Namespace: "lab"} })
 	r.ok(CmdBind, Binding{Subject: "user:u", Namespace: "lab", Role: "admin"})
-	r.ok(CmdDeleteUser, DeleteUser{"u"})
+	r.ok(CmdDeleteUser, DeleteUser{Name: "u"})
 	if f, _ := FormerOwners.Get(r.s, "deleted:u"); len(f.Roles) != 1 {
 		t.Fatalf("%+v", f)
 	}
@@ -227,13 +227,13 @@ func TestSecretReadersFollowTheirUser(t *testing.T) {
 	r.submitAs("user:u")
 	set(1, SecretReader{"s", "user:u"}, SecretReader{"other", "user:x"})
 	want("user:x", false)
-	r.ok(CmdDeleteUser, DeleteUser{"u"})
+	r.ok(CmdDeleteUser, DeleteUser{Name: "u"})
 	want("deleted:u", true)
 	want("user:u", false)
 
 	r.ok(CmdPutUser, PutUser{User: User{Name: "u", Revision: "1", Credentials: Sealed{KeyID: "k"}}})
 	set(2, SecretReader{"s", "user:u"})
-	r.ok(CmdDeleteUser, DeleteUser{"u"})
+	r.ok(CmdDeleteUser, DeleteUser{Name: "u"})
 	want("deleted:u", false) // the first one's task must not get it
 
 	r.ok(CmdDeleteSecret, DeleteSecret{DefaultNamespace, "s"})

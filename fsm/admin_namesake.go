@@ -13,6 +13,8 @@ type pastUser struct {
 	// DeletedAt is zero while the present user of that name is the same person, because
 	// they were created again on a new cluster before a restore.
 	DeletedAt int64 `cbor:"3,keyasint,omitempty"`
+
+	PasswordID string `cbor:"810,keyasint,omitempty"` // of the latest DeleteUser of this name
 }
 
 func (p pastUser) key() string { return p.Name + "\x00" + sortableKey(uint64(p.CreatedAt)) }
@@ -29,13 +31,14 @@ func wasDeleted(r Reader, u User) bool {
 }
 
 // recordDeletion marks a user as deleted, together with the same person's users on earlier clusters.
-func (m *machine) recordDeletion(u User) {
+func (m *machine) recordDeletion(u User, passwordID string) {
 	if m.cluster.Level < pastUsers.Level {
 		return
 	}
 	pastUsers.Put(m, pastUserOf(u))
 	for p := range pastUsers.Scan(m, u.Name+"\x00", "") {
 		p.DeletedAt = cmp.Or(p.DeletedAt, m.now)
+		p.PasswordID = cmp.Or(passwordID, p.PasswordID)
 		pastUsers.Put(m, p)
 	}
 	m.trimPastUsers()

@@ -191,7 +191,7 @@ func TestUsersSecretsAndRolesAreTakenOnce(t *testing.T) {
 		turn{"another provider", CmdPutUser, user("c", "other", "1"), OK},
 		turn{"deleting their role", CmdDeleteRole, DeleteRole{"runner"}, CodeConflict},
 		turn{"deleting another", CmdDeleteRole, DeleteRole{"unused"}, OK},
-		turn{"deleting nobody", CmdDeleteUser, DeleteUser{"nobody"}, CodeNotFound},
+		turn{"deleting nobody", CmdDeleteUser, DeleteUser{Name: "nobody"}, CodeNotFound},
 		turn{"a secret", CmdPutSecrets, putSecret("x", 1, "k", "v"), OK},
 		turn{"the same version", CmdPutSecrets, putSecret("x", 1, "k", "w"), CodeExists},
 		turn{"a name with a slash", CmdPutSecrets, putSecret("a/b", 1, "k", "v"), CodeInvalid},

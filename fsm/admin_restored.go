@@ -30,6 +30,12 @@ func PastOf(r Reader, saved User) (deleted, joined bool) {
 	return p.DeletedAt != 0, recorded && p.DeletedAt == 0
 }
 
+// LastPasswordOf returns the DeleteUser.PasswordID on record for a backup's user, or "".
+func LastPasswordOf(r Reader, saved User) string {
+	p, _ := pastUsers.Get(r, pastUserOf(saved).key())
+	return p.PasswordID
+}
+
 // Restored is the rows that one restore adds. Their IDs have been reserved, their ciphertexts are of
 // the cluster's keyring, and their files are stored.
 type Restored struct {

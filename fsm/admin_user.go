@@ -60,15 +60,15 @@ var CmdDeleteUser = DefineCommand(76, "delete_user", 2, func(tx *Tx, c *DeleteUs
 		return refuse(CodeNotFound, "user %.70q does not exist", c.Name)
 	}
 	tx.refuseIdentity(u)
-	tx.deleteUser(u)
+	tx.deleteUser(u, c.PasswordID)
 	return Result{}
 })
 
-func (m *machine) deleteUser(u User) {
+func (m *machine) deleteUser(u User, passwordID string) {
 	m.suspendIssued(u.Principal(), IssuerDeleted)
 	Suspensions.Delete(m, KeyOf(OwnedInvitation, u.Name))
 	m.rememberUser(u)
-	m.recordDeletion(u)
+	m.recordDeletion(u, passwordID)
 	Users.Delete(m, u.Name)
 	Lockouts.Delete(m, u.Name)
 	endSessions(m, u.Name, "")

@@ -28,7 +28,7 @@ func TestNamesakeInheritsNothing(t *testing.T) {
 		r.ok(CmdCreateToken, c)
 	}
 
-	r.ok(CmdDeleteUser, DeleteUser{"u"})
+	r.ok(CmdDeleteUser, DeleteUser{Name: "u"})
 	schedule, _ := Schedules.Get(r.s, "default/nightly")
 	ci, _ := TokenOrigins.Get(r.s, "ci")
 	child, _ := TokenOrigins.Get(r.s, "child")
@@ -87,7 +87,7 @@ func TestDeletingAUserChangesThePolicyFromLevel4(t *testing.T) {
 		r := newSessionRig(t)
 		r.s.m.cluster.Level = level
 		r.ok(CmdSetPolicy, SetPolicy{Text: fmt.Sprintf(rule, "user:u")})
-		r.ok(CmdDeleteUser, DeleteUser{"u"})
+		r.ok(CmdDeleteUser, DeleteUser{Name: "u"})
 		if want := fmt.Sprintf(rule, principal); r.s.Policy() != want || LatestRevision(r.s, PolicyHistory).Policy != want {
 			t.Errorf("at level %d the policy is %s", level, r.s.Policy())
 		}
@@ -103,7 +103,7 @@ func TestDeletedUsersTasksKeepTheirPlaces(t *testing.T) {
 	}
 	first := r.batch(command).Results[0].First
 	r.assign(first, 1, "n1")
-	r.ok(CmdDeleteUser, DeleteUser{"u"})
+	r.ok(CmdDeleteUser, DeleteUser{Name: "u"})
 	r.assign(first+1, 1, "n1")
 	view := r.s.PlanView(9, 9)
 	if want := []UserView{{Owner: "deleted:u", Share: Resources{CPUMillis: 20}}}; !reflect.DeepEqual(view.Users, want) {

@@ -128,6 +128,11 @@ var gates = []struct {
 		w.State.Losses.FilesAt = r.now
 		return w.UntoldLosses().FilesAt == r.now
 	}},
+	{14, "a revoked token's last secret is remembered", func(_ *rig, m *machine) bool {
+		tokens.Put(m, storedToken{ID: "t", Rotation: &TokenRotation{}})
+		m.dropToken("t")
+		return pastTokens.Len(m) == 1
+	}},
 }
 
 // dirtyWorkspace returns a workspace with unsaved changes on the node w. It is not in the state.

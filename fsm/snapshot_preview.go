@@ -94,7 +94,7 @@ func (snap *Snapshot) View() View { return snap.tables }
 // bookkeeping names the tables that only follow others.
 var bookkeeping = []string{
 	"blob_keys", "job_ledger", "job_tasks", "ledger", "unfinished jobs", "policy_history", "settings_history", "token_usage", "tried_nodes", "worker_attempts",
-	"past_users", "srun_step_totals", "srun_steps", "task_commands",
+	"past_tokens", "past_users", "srun_step_totals", "srun_steps", "task_commands",
 }
 
 func (p *restorePreview) noteAdded(section uint8, own, merged View) {

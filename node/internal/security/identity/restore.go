@@ -11,9 +11,10 @@ import (
 
 // RestoredUser returns a backup's user under a name, encrypted with one of the cluster's keys. They keep their
 // password and second factors. Their invitation, their sign-ins in progress and the links that they made stay void.
-func RestoredUser(backup fsm.Reader, u fsm.User, name string, key fsm.Key) (fsm.User, error) {
+// So does the password if it is outdated: lastPassword, from fsm.LastPasswordOf, names another.
+func RestoredUser(backup fsm.Reader, u fsm.User, name, lastPassword string, key fsm.Key) (_ fsm.User, outdated bool, _ error) {
 	if !validName.MatchString(name) {
-		return u, invalid("invalid name %.110q: %s", name, nameRule)
+		return u, false, invalid("invalid name %.110q: %s", name, nameRule)
 	}
 	a := account{User: u}
 	plaintext, err := keyring.Open(backup, u.Credentials, "user", u.Name)
@@ -21,15 +22,35 @@ func RestoredUser(backup fsm.Reader, u fsm.User, name string, key fsm.Key) (fsm.
 		err = json.Unmarshal(plaintext, &a.credentials)
 	}
 	if err != nil {
-		return u, fmt.Errorf("open the credentials of user %s: %w", u.Name, err)
+		return u, false, fmt.Errorf("open the credentials of user %s: %w", u.Name, err)
+	}
+	if saved := a.passwordID(); saved != "" && lastPassword != "" && saved != lastPassword {
+		a.Password, outdated = newHash(), true
 	}
 	a.signOut()
 	a.Name, a.Revision = name, rand.Text()
 	a.Invitation, a.InvitationDigest, a.Ceremony = nil, "", nil
 	plaintext, err = json.Marshal(a.credentials)
 	if err != nil {
-		return u, err
+		return u, false, err
 	}
 	a.Credentials, err = keyring.Seal(key, plaintext, "user", name)
-	return a.User, err
+	return a.User, outdated, err
+}
+
+// passwordID is empty for an account that no password opens. Each password has a salt of its own.
+func (a *account) passwordID() string {
+	if a.Password == nil || a.Password.Key == nil {
+		return ""
+	}
+	return digest(string(a.Password.Salt))
+}
+
+// lastPassword returns the PasswordID for a user's deletion, which credentials that do not open must not prevent.
+func (s *Service) lastPassword(u fsm.User) string {
+	a, err := s.unseal(u)
+	if err != nil || s.host.State.RequireLevel(fsm.PartialRestoreLevel, "").Code != fsm.OK {
+		return ""
+	}
+	return a.passwordID()
 }

@@ -284,7 +284,7 @@ func (s *Service) DeleteUser(ctx context.Context, c *pipeline.Caller, name strin
 		err = s.mayManage(c, u)
 	}
 	if err == nil {
-		_, err = s.proposeAs(ctx, c.Principal, fsm.CmdDeleteUser, fsm.DeleteUser{Name: u.Name})
+		_, err = s.proposeAs(ctx, c.Principal, fsm.CmdDeleteUser, fsm.DeleteUser{Name: u.Name, PasswordID: s.lastPassword(u)})
 	}
 	if err != nil {
 		return "", err

@@ -70,9 +70,12 @@ func userKind() kind {
 
 func addUser(p *plan, it *item) error {
 	saved, _ := fsm.Users.Get(p.backup, it.from.name)
-	u, err := identity.RestoredUser(p.backup, saved, it.to.name, p.key)
+	u, outdated, err := identity.RestoredUser(p.backup, saved, it.to.name, fsm.LastPasswordOf(p.own, saved), p.key)
 	if err != nil {
 		return err
+	}
+	if outdated {
+		p.note("%s comes without a password, because the backup's was replaced: set one with 'holdfast user reset-password %s'", it.to, u.Name)
 	}
 	u.Role, err = p.roleFor(it, u.Role)
 	if err != nil {
@@ -260,7 +263,7 @@ func tokenKind() kind {
 // addToken gives a token the secret that it had last, and not one from before a rotation.
 func addToken(p *plan, it *item) (err error) {
 	saved, _ := fsm.FindToken(p.backup, it.from.name)
-	token := fsm.CreateToken{ID: saved.ID, Name: saved.Name, Role: saved.Role, Hash: saved.Hash, Expires: saved.Expires}
+	token := fsm.CreateToken{ID: saved.ID, Name: saved.Name, Role: saved.Role, Hash: fsm.LastSecretOf(p.own, saved), Expires: saved.Expires}
 	if saved.Terms != nil {
 		terms := *saved.Terms
 		if confined := terms.Namespace; confined != "" {

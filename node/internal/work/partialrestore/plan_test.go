@@ -480,3 +480,34 @@ func TestRestoredUserIsToldToTransferTheKeysFirst(t *testing.T) {
 		t.Errorf("the notes are %q", notes)
 	}
 }
+
+func TestTokenComesBackWithItsLastSecret(t *testing.T) {
+	for _, id := range []string{"ci", "mine"} {
+		r := newLab(t)
+		rotate := func(secret byte) {
+			r.do(fsm.CmdRotateToken, fsm.RotateToken{ID: id, Hash: [32]byte{secret}, Overlap: time.Hour, Request: fsm.RequestID{secret}})
+		}
+		comesBackWith := func(secret byte) {
+			t.Helper()
+			r.restore(only("token:" + id))
+			if token, _ := fsm.FindToken(r, id); token.Hash != [32]byte{secret} || token.Rotation != nil {
+				t.Errorf("token %s has secret %d and the rotation %v, want only secret %d", id, token.Hash[0], token.Rotation, secret)
+			}
+		}
+		rotate(7)
+		for range 2 {
+			r.do(fsm.CmdRevokeToken, fsm.RevokeToken{ID: id})
+			comesBackWith(7)
+		}
+
+		// A cluster that was itself restored may know less than the backup.
+		r.do(fsm.CmdRevokeToken, fsm.RevokeToken{ID: id})
+		earlier := r.Backup()
+		comesBackWith(7)
+		rotate(8)
+		r.backUp()
+		r.BecomeRestored(earlier)
+		r.do(fsm.CmdRotateKey, keyring.NewKey())
+		comesBackWith(8)
+	}
+}
