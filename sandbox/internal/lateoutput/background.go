@@ -11,7 +11,7 @@ import (
 const (
 	// busyTicks is the CPU time from which an active process has been computing, and not just starting.
 	busyTicks = 2
-	// settleTime is how long a process that is just starting has to finish, idle or get busy.
+	// settleTime is how long a process that is just starting or waking has to finish, idle or get busy.
 	settleTime = 300 * time.Millisecond
 )
 
@@ -53,7 +53,7 @@ func (s *sorter) killOthers(pids []int) (spared bool) {
 	all := s.read(pids)
 	others := s.sort(all)
 	settled := time.Since(s.exitedAt) >= settleTime
-	if !settled && isStarting(others) {
+	if !settled && isUndecided(others, ticksSinceBoot()) {
 		return true
 	}
 	others = append(others, s.idleServers(all)...)
@@ -65,7 +65,6 @@ func (s *sorter) killOthers(pids []int) (spared bool) {
 		if len(p.streams) > 0 && p.listens(false) {
 			p.logs = p.streams
 		}
-		p.killedAt = ticksSinceBoot()
 		_ = unix.Kill(p.pid, unix.SIGKILL)
 		s.killed[p.pid] = p
 	}
@@ -75,18 +74,19 @@ func (s *sorter) killOthers(pids []int) (spared bool) {
 	return len(others) < len(all)
 }
 
-// isStarting reports whether some processes are active, but none has computed for long, with its
-// ancestors and their children. It is then too early to tell "sleep 100 &" from work that would be missed.
-func isStarting(others []process) (starting bool) {
+// isUndecided reports whether some processes are active, but none has computed for long and for much of
+// its life, with its ancestors and their children. It is then too early to tell work that would be missed
+// from "sleep 100 &", or from a process that the exit has woken, as it does Python's resource tracker.
+func isUndecided(others []process, nowTicks int) (undecided bool) {
 	ticks := map[int]int{}
 	for _, p := range others { // a parent comes first
 		ticks[p.pid] = ticks[p.parent] + p.ticks + p.childTicks
-		if p.active && ticks[p.pid] >= busyTicks {
+		if p.active && ticks[p.pid] >= busyTicks && ticks[p.pid]*computingShare >= nowTicks-p.startedAt {
 			return false
 		}
-		starting = starting || p.active
+		undecided = undecided || p.active
 	}
-	return starting
+	return undecided
 }
 
 // sort records the filters, and returns the processes that are certainly none.

@@ -124,7 +124,7 @@ func TestStartingWorkIsNotKilledUnnoticed(t *testing.T) {
 		"beside a solver":          {[]process{{pid: 3, active: true}, {pid: 4, active: true, ticks: busyTicks}}, false},
 		"a loop of short commands": {[]process{{pid: 3, childTicks: busyTicks}, {pid: 4, parent: 3, active: true}}, false},
 	} {
-		if got := isStarting(c.left); got != c.starting {
+		if got := isUndecided(c.left, 0); got != c.starting {
 			t.Errorf("%s: starting is %v", name, got)
 		}
 	}
@@ -210,19 +210,23 @@ func TestServerThatPollsAtTheKillIsNotNamed(t *testing.T) {
 	}
 }
 
-func TestProcessThatTheExitHasWokenIsNotNamed(t *testing.T) {
+func TestProcessThatTheExitHasWokenGetsAMoment(t *testing.T) {
 	for name, c := range map[string]struct {
-		killed process
-		named  bool
+		left  process
+		waits bool
 	}{
-		"a resource tracker":    {process{ticks: 3, startedAt: 700}, false},
-		"a solver":              {process{ticks: 280, startedAt: 700}, true},
-		"a loop of commands":    {process{ticks: 3, childTicks: 200, startedAt: 700}, true},
-		"work that starts last": {process{ticks: 2, startedAt: 997}, true},
+		"a resource tracker":         {process{ticks: 3, startedAt: 700}, true},
+		"a solver on a busy machine": {process{ticks: 30, startedAt: 700}, true},
+		"a solver":                   {process{ticks: 280, startedAt: 700}, false},
+		"a loop of commands":         {process{ticks: 3, childTicks: 200, startedAt: 700}, false},
+		"work that starts last":      {process{ticks: 2, startedAt: 997}, false},
 	} {
-		c.killed.active, c.killed.killedAt = true, 1000
-		if got := (Remains{OnlyFilters: true}).judgeKilled([]process{c.killed}, nil); (got.Message != "") != c.named {
-			t.Errorf("%s: %+v", name, got)
+		c.left.pid, c.left.active = 3, true
+		if got := isUndecided([]process{c.left}, 1000); got != c.waits {
+			t.Errorf("%s gets a moment: %v", name, got)
+		}
+		if got := (Remains{OnlyFilters: true}).judgeKilled([]process{c.left}, nil); got.Message == "" {
+			t.Errorf("%s is not named, although it still ran at its kill", name)
 		}
 	}
 }

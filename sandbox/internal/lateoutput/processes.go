@@ -43,9 +43,7 @@ type process struct {
 	streams       []string // those files that are its standard output or error
 	sockets       []string // their inode numbers
 
-	// These are set when it is killed.
-	logs     []string // its streams, if it was a server
-	killedAt int      // in ticks
+	logs []string // its streams, if it was a server when it was killed
 }
 
 func (p process) olderThan(other process) bool {

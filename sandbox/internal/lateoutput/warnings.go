@@ -44,10 +44,7 @@ func (r Remains) judgeKilled(killed []process, computing *process) Outcome {
 	killed = withoutServerLogs(killed)
 	// The last sleep of a loop that was killed has only inherited its files.
 	writer := slices.IndexFunc(killed, func(p process) bool { return r.outputOf(p) != "" && p.name != "sleep" })
-	// One that has slept for most of its life may only have been woken by the exit, as Python's resource tracker is.
-	busy := slices.IndexFunc(killed, func(p process) bool {
-		return p.active && (p.ticks+p.childTicks)*computingShare >= p.killedAt-p.startedAt
-	})
+	busy := slices.IndexFunc(killed, func(p process) bool { return p.active })
 	unwatched := !r.FailIfBusy && r.OnlyFilters // otherwise they were watched or awaited until they were idle
 	if unwatched && busy >= 0 {
 		computing = &killed[busy]
