@@ -191,6 +191,7 @@ func (m *machine) onRestore(own, backup View) {
 	keepLastJobID(m, own)
 	retireRestoredKeys(m, own, backup)
 	m.trimPastUsers()
+	m.trimPastTokens()
 	restoreSuspensions(m, own)
 	dropRestoredRefusals(m)
 	countRestore(m)

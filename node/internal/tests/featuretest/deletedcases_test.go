@@ -52,7 +52,7 @@ var tableCases = map[string]storeCase{
 	"former_owners":      {without: "a deleted namespace's tokens leave no rows; see TestFormerOwnersGoWithTheirNamespace"},
 	"suspensions":        {without: "a row goes with its key; see TestSuspensionGoesWithItsKey"},
 	"refused_identities": {without: "users belong to no namespace"},
-	"past_tokens":        {without: "it has only hashes, for a restore"},
+	"past_tokens":        {without: "its hashes are for the restore of a deleted namespace"},
 	"past_users":         {without: "users belong to no namespace"},
 	"secrets":            {way: "secret"}, "secret_totals": {way: "secret"},
 	"blobs": {way: "upload"}, "blob_usage": {way: "upload"}, "prunings": {way: "pruning"},
