@@ -137,11 +137,20 @@ func (c *PutUser) featureLevel() uint32 {
 // Their keys are suspended, and their identity at a provider is refused.
 type DeleteUser struct {
 	Name string `cbor:"1,keyasint"`
-	// PasswordID tells the user's last password from earlier ones, and says nothing about it. From PartialRestoreLevel.
-	PasswordID string `cbor:"810,keyasint,omitempty"`
+	// Last is what they had at Revision. From PartialRestoreLevel.
+	Last     CredentialIDs `cbor:"810,keyasint,omitzero"`
+	Revision string        `cbor:"811,keyasint,omitempty"`
 }
 
-func (c *DeleteUser) featureLevel() uint32 { return levelIf(c.PasswordID != "", PartialRestoreLevel) }
+// CredentialIDs tell a user's credentials from earlier ones, and say nothing about them. The zero value is unknown.
+type CredentialIDs struct {
+	Password string `cbor:"1,keyasint,omitempty"`
+	Factors  string `cbor:"2,keyasint,omitempty"` // with the recovery codes
+}
+
+func (c *DeleteUser) featureLevel() uint32 {
+	return levelIf(c.Last != CredentialIDs{} || c.Revision != "", PartialRestoreLevel)
+}
 
 // CountFailure counts a failed attempt. It stores nothing for an unknown user.
 type CountFailure struct {

@@ -14,7 +14,7 @@ type pastUser struct {
 	// they were created again on a new cluster before a restore.
 	DeletedAt int64 `cbor:"3,keyasint,omitempty"`
 
-	PasswordID string `cbor:"810,keyasint,omitempty"` // of the latest DeleteUser of this name
+	Last CredentialIDs `cbor:"810,keyasint,omitzero"` // at the same person's latest deletion
 }
 
 func (p pastUser) key() string { return p.Name + "\x00" + sortableKey(uint64(p.CreatedAt)) }
@@ -25,21 +25,32 @@ const maxPastUsers = maxUsers
 
 func pastUserOf(u User) pastUser { return pastUser{Name: u.Name, CreatedAt: u.CreatedAt} }
 
+// pastOriginalOf returns the row of a user's Original, which all who were restored from it share.
+func pastOriginalOf(r Reader, u User) (pastUser, bool) {
+	o := u.Original()
+	return pastUsers.Get(r, pastUser{Name: o.Name, CreatedAt: o.CreatedAt}.key())
+}
+
 func wasDeleted(r Reader, u User) bool {
 	p, _ := pastUsers.Get(r, pastUserOf(u).key())
 	return p.DeletedAt != 0
 }
 
 // recordDeletion marks a user as deleted, together with the same person's users on earlier clusters.
-func (m *machine) recordDeletion(u User, passwordID string) {
+func (m *machine) recordDeletion(u User, last CredentialIDs) {
 	if m.cluster.Level < pastUsers.Level {
 		return
 	}
 	pastUsers.Put(m, pastUserOf(u))
 	for p := range pastUsers.Scan(m, u.Name+"\x00", "") {
-		p.DeletedAt = cmp.Or(p.DeletedAt, m.now)
-		p.PasswordID = cmp.Or(passwordID, p.PasswordID)
-		pastUsers.Put(m, p)
+		if p.DeletedAt == 0 {
+			p.DeletedAt, p.Last = m.now, last
+			pastUsers.Put(m, p)
+		}
+	}
+	if original, recorded := pastOriginalOf(m, u); recorded {
+		original.Last = cmp.Or(last, original.Last)
+		pastUsers.Put(m, original)
 	}
 	m.trimPastUsers()
 }

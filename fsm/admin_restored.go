@@ -30,10 +30,11 @@ func PastOf(r Reader, saved User) (deleted, joined bool) {
 	return p.DeletedAt != 0, recorded && p.DeletedAt == 0
 }
 
-// LastPasswordOf returns the DeleteUser.PasswordID on record for a backup's user, or "".
-func LastPasswordOf(r Reader, saved User) string {
-	p, _ := pastUsers.Get(r, pastUserOf(saved).key())
-	return p.PasswordID
+// LastCredentialsOf returns the DeleteUser.Last that is on record for a backup's user.
+func LastCredentialsOf(r Reader, saved User) CredentialIDs {
+	original, _ := pastOriginalOf(r, saved)
+	own, _ := pastUsers.Get(r, pastUserOf(saved).key())
+	return cmp.Or(original.Last, own.Last)
 }
 
 // Restored is the rows that one restore adds. Their IDs have been reserved, their ciphertexts are of

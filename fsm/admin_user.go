@@ -60,15 +60,19 @@ var CmdDeleteUser = DefineCommand(76, "delete_user", 2, func(tx *Tx, c *DeleteUs
 		return refuse(CodeNotFound, "user %.70q does not exist", c.Name)
 	}
 	tx.refuseIdentity(u)
-	tx.deleteUser(u, c.PasswordID)
+	last := c.Last
+	if c.Revision != "" && c.Revision != u.Revision { // they may have been replaced meanwhile, so none must match
+		last = CredentialIDs{Password: u.Revision, Factors: u.Revision}
+	}
+	tx.deleteUser(u, last)
 	return Result{}
 })
 
-func (m *machine) deleteUser(u User, passwordID string) {
+func (m *machine) deleteUser(u User, last CredentialIDs) {
 	m.suspendIssued(u.Principal(), IssuerDeleted)
 	Suspensions.Delete(m, KeyOf(OwnedInvitation, u.Name))
 	m.rememberUser(u)
-	m.recordDeletion(u, passwordID)
+	m.recordDeletion(u, last)
 	Users.Delete(m, u.Name)
 	Lockouts.Delete(m, u.Name)
 	endSessions(m, u.Name, "")

@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/security/keyring"
@@ -11,10 +12,10 @@ import (
 
 // RestoredUser returns a backup's user under a name, encrypted with one of the cluster's keys. They keep their
 // password and second factors. Their invitation, their sign-ins in progress and the links that they made stay void.
-// So does the password if it is outdated: lastPassword, from fsm.LastPasswordOf, names another.
-func RestoredUser(backup fsm.Reader, u fsm.User, name, lastPassword string, key fsm.Key) (_ fsm.User, outdated bool, _ error) {
+// So does what was replaced later, as last tells, which is from fsm.LastCredentialsOf.
+func RestoredUser(backup fsm.Reader, u fsm.User, name string, last fsm.CredentialIDs, key fsm.Key) (_ fsm.User, dropped Dropped, _ error) {
 	if !validName.MatchString(name) {
-		return u, false, invalid("invalid name %.110q: %s", name, nameRule)
+		return u, dropped, invalid("invalid name %.110q: %s", name, nameRule)
 	}
 	a := account{User: u}
 	plaintext, err := keyring.Open(backup, u.Credentials, "user", u.Name)
@@ -22,35 +23,61 @@ func RestoredUser(backup fsm.Reader, u fsm.User, name, lastPassword string, key 
 		err = json.Unmarshal(plaintext, &a.credentials)
 	}
 	if err != nil {
-		return u, false, fmt.Errorf("open the credentials of user %s: %w", u.Name, err)
+		return u, dropped, fmt.Errorf("open the credentials of user %s: %w", u.Name, err)
 	}
-	if saved := a.passwordID(); saved != "" && lastPassword != "" && saved != lastPassword {
-		a.Password, outdated = newHash(), true
-	}
+	dropped = a.dropOutdated(last)
 	a.signOut()
 	a.Name, a.Revision = name, rand.Text()
 	a.Invitation, a.InvitationDigest, a.Ceremony = nil, "", nil
 	plaintext, err = json.Marshal(a.credentials)
 	if err != nil {
-		return u, false, err
+		return u, dropped, err
 	}
 	a.Credentials, err = keyring.Seal(key, plaintext, "user", name)
-	return a.User, outdated, err
+	return a.User, dropped, err
 }
 
-// passwordID is empty for an account that no password opens. Each password has a salt of its own.
-func (a *account) passwordID() string {
-	if a.Password == nil || a.Password.Key == nil {
-		return ""
+// Dropped says what a restored user comes without.
+type Dropped struct{ Password, Factors bool }
+
+// dropOutdated also drops the password if only the factors have changed, so that it never opens the account alone.
+func (a *account) dropOutdated(last fsm.CredentialIDs) (dropped Dropped) {
+	saved := a.credentialIDs()
+	if last == (fsm.CredentialIDs{}) || last == saved {
+		return dropped
 	}
-	return digest(string(a.Password.Salt))
+	dropped = Dropped{Password: saved.Password != "", Factors: len(a.Factors) > 0 && saved.Factors != last.Factors}
+	if dropped.Password {
+		a.Password = newHash()
+	}
+	if dropped.Factors {
+		a.dropFactors()
+	}
+	return dropped
 }
 
-// lastPassword returns the PasswordID for a user's deletion, which credentials that do not open must not prevent.
-func (s *Service) lastPassword(u fsm.User) string {
+// credentialIDs leaves out what changes with each sign-in. Each password has a salt of its own.
+func (a *account) credentialIDs() (ids fsm.CredentialIDs) {
+	if a.Password != nil && a.Password.Key != nil {
+		ids.Password = digest(string(a.Password.Salt))
+	}
+	parts := slices.Clone(a.Recovery)
+	for method, f := range a.Enrolled {
+		parts = append(parts, method+":"+f.Secret+f.Address)
+		for _, passkey := range f.Passkeys {
+			parts = append(parts, string(passkey.ID))
+		}
+	}
+	slices.Sort(parts)
+	ids.Factors = digest(fmt.Sprintf("%q", parts))
+	return ids
+}
+
+// deletionOf returns the command that deletes a user, which credentials that do not open must not prevent.
+func (s *Service) deletionOf(u fsm.User) fsm.DeleteUser {
 	a, err := s.unseal(u)
 	if err != nil || s.host.State.RequireLevel(fsm.PartialRestoreLevel, "").Code != fsm.OK {
-		return ""
+		return fsm.DeleteUser{Name: u.Name}
 	}
-	return a.passwordID()
+	return fsm.DeleteUser{Name: u.Name, Last: a.credentialIDs(), Revision: u.Revision}
 }

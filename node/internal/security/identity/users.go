@@ -51,6 +51,8 @@ type account struct {
 // signOut ends sign-ins in progress, and all sessions but effects.KeepSession.
 func (a *account) signOut() { a.Epoch, a.Challenges, a.Enrollment = rand.Text(), nil, nil }
 
+func (a *account) dropFactors() { a.Factors, a.Enrolled, a.Recovery = nil, nil, nil }
+
 func (s *Service) unseal(u fsm.User) (*account, error) {
 	a := &account{User: u, credentials: credentials{Enrolled: map[string]factor{}}}
 	return a, s.open(u.Credentials, &a.credentials, "user", u.Name)
@@ -249,7 +251,7 @@ func (s *Service) apply(ctx context.Context, c *pipeline.Caller, a *account, req
 		a.effects.Disables = a.Disabled && SuspendsKeys(s.host.State)
 	}
 	if req.ResetMFA {
-		a.Factors, a.Enrolled, a.Recovery = nil, nil, nil
+		a.dropFactors()
 	}
 	if req.RequireMFA != nil {
 		a.RequireMFA = *req.RequireMFA
@@ -284,7 +286,7 @@ func (s *Service) DeleteUser(ctx context.Context, c *pipeline.Caller, name strin
 		err = s.mayManage(c, u)
 	}
 	if err == nil {
-		_, err = s.proposeAs(ctx, c.Principal, fsm.CmdDeleteUser, fsm.DeleteUser{Name: u.Name, PasswordID: s.lastPassword(u)})
+		_, err = s.proposeAs(ctx, c.Principal, fsm.CmdDeleteUser, s.deletionOf(u))
 	}
 	if err != nil {
 		return "", err

@@ -70,12 +70,15 @@ func userKind() kind {
 
 func addUser(p *plan, it *item) error {
 	saved, _ := fsm.Users.Get(p.backup, it.from.name)
-	u, outdated, err := identity.RestoredUser(p.backup, saved, it.to.name, fsm.LastPasswordOf(p.own, saved), p.key)
+	u, dropped, err := identity.RestoredUser(p.backup, saved, it.to.name, fsm.LastCredentialsOf(p.own, saved), p.key)
 	if err != nil {
 		return err
 	}
-	if outdated {
-		p.note("%s comes without a password, because the backup's was replaced: set one with 'holdfast user reset-password %s'", it.to, u.Name)
+	if dropped.Password {
+		p.note("%s comes without a password, because it or their second factors changed after the backup: set one with 'holdfast user reset-password %s'", it.to, u.Name)
+	}
+	if dropped.Factors {
+		p.note("%s comes without second factors, because they changed after the backup: have them run 'holdfast mfa enroll'", it.to)
 	}
 	u.Role, err = p.roleFor(it, u.Role)
 	if err != nil {
