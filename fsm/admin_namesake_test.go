@@ -46,6 +46,8 @@ func TestLastCredentialsFollowThePerson(t *testing.T) {
 	remove(add(User{Name: "renamed", RestoredFrom: ann.Original()}), "third")
 	want(ann, "third", "two restores")
 	want(restored, "third", "a later restore")
+	remove(add(User{Name: "ann", RestoredFrom: ann.Original()}), "")
+	want(ann, "third", "the deletion of an account that did not open")
 
 	bob := add(User{Name: "bob"})
 	r.ok(CmdDeleteUser, DeleteUser{Name: "bob", Revision: "earlier", Last: CredentialIDs{"replaced", "replaced"}})

@@ -12,29 +12,43 @@ import (
 
 // RestoredUser returns a backup's user under a name, encrypted with one of the cluster's keys. They keep their
 // password and second factors. Their invitation, their sign-ins in progress and the links that they made stay void.
-// So does what was replaced later, as last tells, which is from fsm.LastCredentialsOf.
+// So does what was replaced later, as last tells.
 func RestoredUser(backup fsm.Reader, u fsm.User, name string, last fsm.CredentialIDs, key fsm.Key) (_ fsm.User, dropped Dropped, _ error) {
 	if !validName.MatchString(name) {
 		return u, dropped, invalid("invalid name %.110q: %s", name, nameRule)
 	}
-	a := account{User: u}
-	plaintext, err := keyring.Open(backup, u.Credentials, "user", u.Name)
-	if err == nil {
-		err = json.Unmarshal(plaintext, &a.credentials)
-	}
+	a, err := accountIn(backup, u)
 	if err != nil {
-		return u, dropped, fmt.Errorf("open the credentials of user %s: %w", u.Name, err)
+		return u, dropped, err
 	}
 	dropped = a.dropOutdated(last)
 	a.signOut()
 	a.Name, a.Revision = name, rand.Text()
 	a.Invitation, a.InvitationDigest, a.Ceremony = nil, "", nil
-	plaintext, err = json.Marshal(a.credentials)
+	plaintext, err := json.Marshal(a.credentials)
 	if err != nil {
 		return u, dropped, err
 	}
 	a.Credentials, err = keyring.Seal(key, plaintext, "user", name)
 	return a.User, dropped, err
+}
+
+// CredentialIDsOf returns those of a user whom a state has.
+func CredentialIDsOf(r fsm.Reader, u fsm.User) (fsm.CredentialIDs, error) {
+	a, err := accountIn(r, u)
+	return a.credentialIDs(), err
+}
+
+func accountIn(r fsm.Reader, u fsm.User) (account, error) {
+	a := account{User: u}
+	plaintext, err := keyring.Open(r, u.Credentials, "user", u.Name)
+	if err == nil {
+		err = json.Unmarshal(plaintext, &a.credentials)
+	}
+	if err != nil {
+		return a, fmt.Errorf("open the credentials of user %s: %w", u.Name, err)
+	}
+	return a, nil
 }
 
 // Dropped says what a restored user comes without.
@@ -46,7 +60,7 @@ func (a *account) dropOutdated(last fsm.CredentialIDs) (dropped Dropped) {
 	if last == (fsm.CredentialIDs{}) || last == saved {
 		return dropped
 	}
-	dropped = Dropped{Password: saved.Password != "", Factors: len(a.Factors) > 0 && saved.Factors != last.Factors}
+	dropped = Dropped{Password: saved.Password != "", Factors: saved.Factors != last.Factors}
 	if dropped.Password {
 		a.Password = newHash()
 	}

@@ -40,6 +40,9 @@ func TestRestoredUserLacksWhatWasReplaced(t *testing.T) {
 
 func TestWhichCredentialsCountAsChanged(t *testing.T) {
 	with := func(f factor) *account {
+		if f.Secret+f.Address == "" && f.Passkeys == nil {
+			return &account{}
+		}
 		return &account{User: fsm.User{Factors: []string{"any"}}, credentials: credentials{Enrolled: map[string]factor{"any": f}}}
 	}
 	passkey := func(id string, uses uint32) factor {
@@ -50,6 +53,7 @@ func TestWhichCredentialsCountAsChanged(t *testing.T) {
 		changed     bool
 	}{
 		"another authenticator": {factor{Secret: "a"}, factor{Secret: "b"}, true},
+		"a first authenticator": {factor{}, factor{Secret: "b"}, true},
 		"another address":       {factor{Address: "a"}, factor{Address: "b"}, true},
 		"another passkey":       {passkey("a", 1), passkey("b", 1), true},
 		"a passkey's use":       {passkey("a", 1), passkey("a", 2), false},

@@ -70,7 +70,11 @@ func userKind() kind {
 
 func addUser(p *plan, it *item) error {
 	saved, _ := fsm.Users.Get(p.backup, it.from.name)
-	u, dropped, err := identity.RestoredUser(p.backup, saved, it.to.name, fsm.LastCredentialsOf(p.own, saved), p.key)
+	last, err := p.lastCredentials(it, saved)
+	if err != nil {
+		return err
+	}
+	u, dropped, err := identity.RestoredUser(p.backup, saved, it.to.name, last, p.key)
 	if err != nil {
 		return err
 	}
@@ -78,7 +82,7 @@ func addUser(p *plan, it *item) error {
 		p.note("%s comes without a password, because it or their second factors changed after the backup: set one with 'holdfast user reset-password %s'", it.to, u.Name)
 	}
 	if dropped.Factors {
-		p.note("%s comes without second factors, because they changed after the backup: have them run 'holdfast mfa enroll'", it.to)
+		p.note("%s comes without second factors, because they changed after the backup: have them enroll one, as with 'holdfast mfa enroll totp'", it.to)
 	}
 	u.Role, err = p.roleFor(it, u.Role)
 	if err != nil {
@@ -104,6 +108,15 @@ func addUser(p *plan, it *item) error {
 	p.warnOfPolicy(it, left)
 	p.rows.Users = append(p.rows.Users, u)
 	return p.addBindings(it, fsm.BindingsOf(p.backup, saved.Principal()))
+}
+
+// lastCredentials returns those that a backup's user has now, or had at their deletion.
+func (p *plan) lastCredentials(it *item, saved fsm.User) (fsm.CredentialIDs, error) {
+	name := kindOf(it.from.kind).find(p.comparison, it.from, it.to.namespace)
+	if present, exists := fsm.Users.Get(p.own, name); exists {
+		return identity.CredentialIDsOf(p.own, present)
+	}
+	return fsm.LastCredentialsOf(p.own, saved), nil
 }
 
 func hasSuspendedKeys(r fsm.Reader, issuer string) bool {
