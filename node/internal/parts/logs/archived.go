@@ -1,6 +1,7 @@
 package logs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -20,15 +21,20 @@ func (l *Reader) archivedOutput(ctx context.Context, q api.OutputRequest) (io.Re
 		return nil, api.OutputInfo{}, fmt.Errorf("%w: no task %s", api.ErrNotFound, q.Task)
 	case q.Files:
 		return nil, api.OutputInfo{}, fmt.Errorf("%w: task %s is archived with only its logs and outputs", api.ErrNotFound, q.Task)
-	case q.Attempt != 0 && q.Attempt != task.Attempt:
-		r, err := l.Archive.OpenEarlierLog(ctx, task, q.Attempt, q.Stderr, q.Offset)
-		return io.NopCloser(r), api.OutputInfo{Attempt: q.Attempt}, err
 	}
+	q.Attempt = cmp.Or(q.Attempt, task.Attempt)
 	info := api.OutputInfo{Attempt: task.Attempt, Ended: true}
 	if r := task.Result; r != nil && r.Reason == task.EndReason {
 		if info.Truncated, info.Total = r.Truncated, r.StdoutBytes; q.Stderr {
 			info.Total = r.StderrBytes
 		}
+	}
+	if err := chargeReader(ctx, q, task.Attempt, info.Total); err != nil {
+		return nil, api.OutputInfo{}, err
+	}
+	if q.Attempt != task.Attempt {
+		r, err := l.Archive.OpenEarlierLog(ctx, task, q.Attempt, q.Stderr, q.Offset)
+		return io.NopCloser(r), api.OutputInfo{Attempt: q.Attempt}, err
 	}
 	r, err := l.Archive.OpenLog(ctx, task, q.Stderr, q.Offset)
 	return io.NopCloser(r), info, err

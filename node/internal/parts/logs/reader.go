@@ -98,8 +98,8 @@ func (l *Reader) Open(ctx context.Context, q api.OutputRequest) (io.ReadCloser, 
 		return io.NopCloser(eof{}), api.OutputInfo{Ended: true}, nil
 	}
 	q.Attempt = attempt
-	if p := problem.Overloaded(share.AccountOf(ctx).Await(ctx, l.storedReaderBytes(view, q))); p != nil {
-		return nil, api.OutputInfo{}, p
+	if err := chargeReader(ctx, q, view.Attempt, l.outputInfo(q).Total); err != nil {
+		return nil, api.OutputInfo{}, err
 	}
 	r, unreadable := l.replicatedOutput(ctx, view, q)
 	if r != nil {
@@ -144,15 +144,17 @@ func (l *Reader) openOnNode(ctx context.Context, view *fsm.TaskView, q api.Outpu
 	return nil, api.OutputInfo{}, fmt.Errorf("%w: no reachable node holds the output of attempt %d of task %s: it stays on the node that ran it", api.ErrNotFound, attempt, q.Task)
 }
 
-// storedReaderBytes returns what the reader of a stored log holds: the chunk that it is in.
-func (l *Reader) storedReaderBytes(task *fsm.TaskView, q api.OutputRequest) int64 {
-	switch {
-	case q.Files:
-		return 0
-	case q.Attempt != task.Attempt: // the state does not have its size
-		return blob.MaxChunkBytes
+// chargeReader waits until the caller's share has room for what a reader holds: the chunk of a stored log
+// that it is in, or about as much of a directory on its way from another node. total is of the latest attempt's log.
+func chargeReader(ctx context.Context, q api.OutputRequest, latest uint32, total int64) error {
+	held := min(total, blob.MaxChunkBytes)
+	if q.Files || q.Attempt != latest { // their sizes are not on record
+		held = blob.MaxChunkBytes
 	}
-	return min(l.outputInfo(q).Total, blob.MaxChunkBytes)
+	if p := problem.Overloaded(share.AccountOf(ctx).Await(ctx, held)); p != nil {
+		return p
+	}
+	return nil
 }
 
 // outputWait bounds how long a worker's state may take to catch up.

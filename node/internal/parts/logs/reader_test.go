@@ -6,9 +6,11 @@ import (
 	"io"
 	"testing"
 
+	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/api"
 	"holdfast/node/internal/framework/worker/outputs"
+	"holdfast/node/internal/lib/share"
 	"holdfast/transport"
 )
 
@@ -98,6 +100,25 @@ func TestOutputOfARunningAttemptHasItsSizeSoFar(t *testing.T) {
 		_ = r.Close()
 		if info != (api.OutputInfo{Attempt: 1, Total: c.total}) {
 			t.Errorf("%+v, want a total of %d", info, c.total)
+		}
+	}
+}
+
+func TestReadersAreChargedToTheirTenant(t *testing.T) {
+	for name, c := range map[string]struct {
+		q           api.OutputRequest
+		total, want int64
+	}{
+		"a short log":        {api.OutputRequest{Attempt: 2}, 100, 0},
+		"a longer one":       {api.OutputRequest{Attempt: 2}, 1 << 20, 1 << 20},
+		"many chunks":        {api.OutputRequest{Attempt: 2}, 1 << 30, blob.MaxChunkBytes},
+		"an earlier attempt": {api.OutputRequest{Attempt: 1}, 0, blob.MaxChunkBytes},
+		"a directory":        {api.OutputRequest{Attempt: 2, Files: true}, 0, blob.MaxChunkBytes},
+	} {
+		pool := share.NewPool("buffers", 1<<30)
+		err := chargeReader(share.WithAccount(t.Context(), pool.NewAccount("lab")), c.q, 2, c.total)
+		if err != nil || pool.Used() != c.want {
+			t.Errorf("%s: %d bytes, want %d; %v", name, pool.Used(), c.want, err)
 		}
 	}
 }
