@@ -26,11 +26,12 @@ var rooms = map[string][]string{
 	"fsm":       {},
 	"sandbox":   {},
 	"transport": {},
-	"client":    {},
+	"client":    {"internal"},
+	"internal":  {"client"},
 	"consensus": {"fsm"},
-	"node":      {"fsm", "sandbox", "transport", "client", "consensus"},
-	"chaos":     {"client", "transport/faults"},
-	"cmd":       {"node", "client", "chaos", "sandbox"},
+	"node":      {"fsm", "sandbox", "transport", "client", "internal", "consensus"},
+	"chaos":     {"client", "internal", "transport/faults"},
+	"cmd":       {"node", "client", "internal", "chaos", "sandbox"},
 }
 
 // extra are imports that the table does not give, each with its reason.
@@ -200,7 +201,7 @@ func cliImportProblem(from, to string) string {
 }
 
 // testHelpers may be imported by any test.
-var testHelpers = []string{"chaos/docs", "chaos/suite", "client/poll", "node/nodetest", cliPackages + "runner"}
+var testHelpers = []string{"chaos/docs", "chaos/suite", "internal/poll", "node/nodetest", cliPackages + "runner"}
 
 // importProblem says why a file of folder from may not import folder to, or
 // nothing. Both are relative to the module.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"holdfast/client/blob"
-	"holdfast/client/stall"
+	"holdfast/internal/stall"
 )
 
 const chunksPerRequest = 1000

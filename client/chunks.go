@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"holdfast/client/stall"
+	"holdfast/internal/stall"
 )
 
 // chunkTimeout ends a request for a chunk in which no byte moves. The server is silent while

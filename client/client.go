@@ -17,8 +17,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"holdfast/client/stall"
-	"holdfast/client/unixsock"
+	"holdfast/internal/stall"
+	"holdfast/internal/unixsock"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"holdfast/client"
-	"holdfast/client/clienttest"
+	"holdfast/internal/clienttest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

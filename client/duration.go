@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 // Duration is a time.Duration that is a Go duration string in JSON ("1m30s").

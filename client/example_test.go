@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/clienttest"
+	"holdfast/internal/clienttest"
 )
 
 // cluster stands for the reader's own.

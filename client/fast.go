@@ -13,7 +13,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"holdfast/client/frames"
+	"holdfast/internal/frames"
 )
 
 // Fast submits over the pipelined QUIC RPC: many requests in flight on one

@@ -14,8 +14,8 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"holdfast/client"
-	"holdfast/client/clienttest"
-	"holdfast/client/frames"
+	"holdfast/internal/clienttest"
+	"holdfast/internal/frames"
 )
 
 // rpcNode is the server half of the RPC, several of which share one rpcState.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/client/frames"
+	"holdfast/internal/frames"
 )
 
 // fastCall is one request's way to its caller. A context and a timer of its

@@ -13,7 +13,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"golang.org/x/sync/semaphore"
 
-	"holdfast/client/frames"
+	"holdfast/internal/frames"
 )
 
 const (

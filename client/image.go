@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"holdfast/client/blob"
-	"holdfast/client/internal/spool"
-	"holdfast/client/units"
+	"holdfast/internal/spool"
+	"holdfast/internal/units"
 )
 
 // CodeRegistryFailed means that an image's registry could not be reached or gave

@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
-	"holdfast/client/units"
+	"holdfast/internal/safetar"
+	"holdfast/internal/units"
 )
 
 var elfArchitectures = map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64"}

@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	"holdfast/client/blob"
-	"holdfast/client/lazyregexp"
-	"holdfast/client/private"
-	"holdfast/client/textfile"
+	"holdfast/internal/lazyregexp"
+	"holdfast/internal/private"
+	"holdfast/internal/textfile"
 )
 
 // This file refuses an input directory that would reach its task with a part missing, or

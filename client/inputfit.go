@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 // ErrInputsDoNotFit is wrapped by the error for inputs that a task cannot hold.

@@ -15,7 +15,7 @@ import (
 	"github.com/moby/patternmatcher"
 	"github.com/moby/patternmatcher/ignorefile"
 
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 )
 
 // dotenv, at the top of a directory, may hold the user's token. It is left out unless IgnoreFile asks for it.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/client/private"
+	"holdfast/internal/private"
 )
 
 // warnOfPrivateFiles gives one warning for all inputs of an upload.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 // IgnoreFile, at the top of an input directory, lists what is not uploaded. It has

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"holdfast/client/blob"
-	"holdfast/client/internal/digestcache"
-	"holdfast/client/internal/spool"
-	"holdfast/client/units"
+	"holdfast/internal/digestcache"
+	"holdfast/internal/spool"
+	"holdfast/internal/units"
 )
 
 // UploadInputs uploads the inputs that name a local Path, as one transfer, and

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // Key names the columns that identify a step's items. For items without values it has one

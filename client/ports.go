@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"holdfast/client/bulkcopy"
+	"holdfast/internal/bulkcopy"
 )
 
 // PreviewRequest asks for a URL at which a browser reaches a workspace's port.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 // Redundancy says how well the files on the servers' disks are replicated. It

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"holdfast/client"
-	"holdfast/client/clienttest"
+	"holdfast/internal/clienttest"
 )
 
 func send(ctx context.Context, n int) <-chan client.TaskSpec {

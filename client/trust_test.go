@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"holdfast/client"
-	"holdfast/client/clienttest"
+	"holdfast/internal/clienttest"
 )
 
 func TestKeyExchangeIsPostQuantumWithoutARetry(t *testing.T) {

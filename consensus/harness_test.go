@@ -19,9 +19,9 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
-	"holdfast/client/poll"
 	"holdfast/consensus/memtransport"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"holdfast/client/frames"
+	"holdfast/internal/frames"
 	"holdfast/node/internal/api"
 	"holdfast/transport"
 )

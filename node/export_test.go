@@ -11,10 +11,10 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/poll"
-	"holdfast/client/sealed"
 	"holdfast/consensus/storage"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
+	"holdfast/internal/sealed"
 	"holdfast/node/internal/framework/pipeline"
 )
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/floor"
 	"holdfast/node/internal/lib/rpc"
 )

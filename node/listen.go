@@ -15,8 +15,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"holdfast/client/unixsock"
 	"holdfast/fsm"
+	"holdfast/internal/unixsock"
 	"holdfast/node/internal/api"
 	"holdfast/node/internal/framework/auth"
 	"holdfast/node/internal/framework/feature"

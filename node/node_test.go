@@ -19,9 +19,9 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/consensus"
 	"holdfast/consensus/storage"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/lib/failurelog"
 	"holdfast/node/internal/lib/selftest"
 	"holdfast/node/internal/parts/apierr"

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/unixsock"
+	"holdfast/internal/unixsock"
 	"holdfast/node/internal/api"
 	"holdfast/node/internal/framework/auth"
 )

@@ -13,9 +13,9 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/poll"
-	"holdfast/client/sealed"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
+	"holdfast/internal/sealed"
 	"holdfast/node/internal/parts/config"
 	"holdfast/node/internal/parts/datadir"
 	"holdfast/node/internal/security/certs"

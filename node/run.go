@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/client/unixsock"
+	"holdfast/internal/unixsock"
 	"holdfast/node/internal/lib/heir"
 	"holdfast/node/internal/lib/tuning"
 	"holdfast/node/internal/parts/datadir"

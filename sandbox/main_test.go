@@ -16,7 +16,7 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/sandbox/internal/protocol"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 var testHosts = []MemberHost{

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/sandbox/internal/layout"
 	"holdfast/sandbox/internal/protocol"
 )

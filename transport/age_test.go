@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/transport"
 	"holdfast/transport/internal/transporttest"
 )

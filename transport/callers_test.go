@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/transport"
 	"holdfast/transport/internal/transporttest"
 	"holdfast/transport/pki"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/transport"
 	"holdfast/transport/internal/transporttest"
 )

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/transport"
 	"holdfast/transport/internal/transporttest"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/transport"
 	"holdfast/transport/faults"
 	"holdfast/transport/internal/transporttest"

@@ -15,7 +15,7 @@ import (
 	"holdfast/chaos/proc"
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/bucket/buckettest"
+	"holdfast/internal/bucket/buckettest"
 )
 
 // chunksBench is a cluster whose state lists many chunks in a bucket. Their objects are empty.

@@ -12,7 +12,7 @@ import (
 	"holdfast/chaos/bench/figures"
 	"holdfast/chaos/cluster"
 	"holdfast/chaos/proc"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 // schedulersInside is the value of -netns for the process that compares the schedulers.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 // Every check takes CPU time from the nodes that are waited for.

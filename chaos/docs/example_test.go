@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/clienttest"
+	"holdfast/internal/clienttest"
 )
 
 // Example is the program of the page on submitting; TestGoExamples compares.

@@ -117,7 +117,7 @@ func TestSourceLinksToWhatIsThere(t *testing.T) {
 		}
 		return err
 	}
-	for _, source := range strings.Fields("client cmd consensus fsm node sandbox transport docs/deploy .ci/debian Dockerfile Makefile SECURITY.md") {
+	for _, source := range strings.Fields("client cmd consensus fsm internal node sandbox transport docs/deploy .ci/debian Dockerfile Makefile SECURITY.md") {
 		if err := filepath.WalkDir(filepath.Join(root, source), visit); err != nil {
 			t.Fatal(err)
 		}

@@ -30,7 +30,7 @@ import (
 
 	"holdfast/chaos/cluster"
 	"holdfast/client"
-	"holdfast/client/bucket/buckettest"
+	"holdfast/internal/bucket/buckettest"
 )
 
 const mayReachLoopback = "HOLDFAST_SANDBOX_EGRESS_ALLOW=127.0.0.1/32"

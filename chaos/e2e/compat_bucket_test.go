@@ -18,7 +18,7 @@ import (
 	services "holdfast/chaos/internal/outside"
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/bucket/buckettest"
+	"holdfast/internal/bucket/buckettest"
 )
 
 // Released workers and clients move files beside current ones, and all read the bucket themselves.

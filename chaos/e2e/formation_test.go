@@ -17,7 +17,7 @@ import (
 
 	"holdfast/chaos/proc"
 	"holdfast/chaos/suite"
-	"holdfast/client/unixsock"
+	"holdfast/internal/unixsock"
 )
 
 // orchestrator starts servers with the same settings, each behind its own cable.

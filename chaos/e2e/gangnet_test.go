@@ -11,7 +11,7 @@ import (
 	"holdfast/chaos/cluster"
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 // rshPort is where each member has its remote shell.

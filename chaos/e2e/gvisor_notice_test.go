@@ -9,7 +9,7 @@ import (
 
 	mock "holdfast/chaos/internal/outside"
 	"holdfast/chaos/suite"
-	"holdfast/client/bucket/buckettest"
+	"holdfast/internal/bucket/buckettest"
 )
 
 // The bucket takes the workspace's few files, but not the chunks that its processes need.

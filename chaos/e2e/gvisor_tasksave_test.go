@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"holdfast/chaos/suite"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 func TestGVisorTaskStartsFromASave(t *testing.T) {

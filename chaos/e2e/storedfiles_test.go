@@ -15,7 +15,7 @@ import (
 	"holdfast/chaos/cluster"
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/bucket/buckettest"
+	"holdfast/internal/bucket/buckettest"
 )
 
 // guards P2 P6

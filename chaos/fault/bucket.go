@@ -13,7 +13,7 @@ import (
 	"holdfast/chaos/internal/outside"
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/bucket/buckettest"
+	"holdfast/internal/bucket/buckettest"
 )
 
 // labBucket is the bucket of the setting storage.s3.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 // askTimeout bounds one question to one node. A node that hangs must not keep

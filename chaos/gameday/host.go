@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client"
-	"holdfast/client/unixsock"
+	"holdfast/internal/unixsock"
 )
 
 // Host is what a guardian can see of its node and do to it.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"holdfast/client/atomicfile"
+	"holdfast/internal/atomicfile"
 )
 
 // The files of a run's folder.

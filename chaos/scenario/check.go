@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 const (

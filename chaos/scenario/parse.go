@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 )
 
 // Error says what is wrong with a scenario's file, and where.

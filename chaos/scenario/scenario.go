@@ -3,7 +3,7 @@ package scenario
 import (
 	"time"
 
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 // Scenario is one file.

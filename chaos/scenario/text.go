@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 )
 
 // Text is the scenario as a file that Parse reads back to the same scenario.

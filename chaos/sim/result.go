@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // Result is what a run of the driver found.

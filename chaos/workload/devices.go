@@ -18,7 +18,7 @@ import (
 
 	"holdfast/chaos/cluster"
 	"holdfast/client"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 // DevicesNamespace keeps the tasks with devices out of the recorded history.

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"holdfast/chaos/history"
-	"holdfast/client/clienttest"
+	"holdfast/internal/clienttest"
 )
 
 func TestMain(m *testing.M) {

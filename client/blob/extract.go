@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 const (

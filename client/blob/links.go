@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 const (

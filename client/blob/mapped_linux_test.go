@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 func TestStampChangesWithAWriteThroughAnOpenMapping(t *testing.T) {

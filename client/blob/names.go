@@ -5,7 +5,7 @@ import (
 	"os"
 	"runtime"
 
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 // nameRule says which names an archive may have. None of them leaves the root.

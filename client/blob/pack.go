@@ -13,7 +13,7 @@ import (
 	"slices"
 	"syscall"
 
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 // PackOptions select what Pack includes.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 const skippedShown = 3 // fit in a task's message

@@ -6,7 +6,7 @@ import (
 	"io"
 	"os"
 
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 const pageBytes = 4096

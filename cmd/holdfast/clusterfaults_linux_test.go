@@ -22,8 +22,8 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/bucket/buckettest"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/bucket/buckettest"
 	"holdfast/node"
 	"holdfast/node/nodetest"
 )

@@ -17,8 +17,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"holdfast/chaos/cluster"
-	"holdfast/client/clienttest"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/clienttest"
 	"holdfast/sandbox"
 )
 

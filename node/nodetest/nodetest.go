@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node"
 	"holdfast/node/internal/lib/failurelog"
 	"holdfast/node/internal/lib/selftest"

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/goleak"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/transport"
 	"holdfast/transport/internal/transporttest"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/transport"
 	"holdfast/transport/internal/transporttest"
 )

@@ -14,7 +14,7 @@ import (
 	"holdfast/chaos/fault/clock"
 	"holdfast/chaos/fault/launch/launchtest"
 	"holdfast/chaos/proc"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 const childEnv = "CLOCK_TEST"

@@ -11,7 +11,7 @@ import (
 
 	"holdfast/chaos/fault/group"
 	"holdfast/chaos/fault/launch/launchtest"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 func TestMain(m *testing.M) { launchtest.Main(m) }

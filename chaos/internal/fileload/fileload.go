@@ -18,7 +18,7 @@ import (
 	"holdfast/chaos/fault"
 	"holdfast/chaos/scenario"
 	"holdfast/client"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 // Namespace keeps this work out of a run's recorded history.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"holdfast/client"
-	"holdfast/client/bucket/buckettest"
+	"holdfast/internal/bucket/buckettest"
 )
 
 // UseBucket makes a cluster store new files in the buckettest.Bucket at a URL. It needs an admin's client.

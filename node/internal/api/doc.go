@@ -126,5 +126,5 @@
 //     namespace. A handler that builds much more than it was sent calls c.Reserve first.
 //
 // In the SDK, client/widget.go gets the JSON types and one method for each route, which calls getAs or
-// mutateAs. Add no routes to the fake in client/clienttest.
+// mutateAs. Add no routes to the fake in internal/clienttest.
 package api

@@ -9,8 +9,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"holdfast/client"
-	"holdfast/client/frames"
 	"holdfast/fsm"
+	"holdfast/internal/frames"
 	"holdfast/node/internal/framework/audit"
 	"holdfast/node/internal/framework/pipeline"
 )

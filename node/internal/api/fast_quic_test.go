@@ -11,9 +11,9 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"holdfast/client"
-	"holdfast/client/clienttest"
-	"holdfast/client/frames"
 	"holdfast/fsm"
+	"holdfast/internal/clienttest"
+	"holdfast/internal/frames"
 	"holdfast/node/internal/framework/audit"
 )
 

@@ -16,9 +16,9 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"holdfast/client"
-	"holdfast/client/frames"
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/frames"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/api/internal/core"
 )
 

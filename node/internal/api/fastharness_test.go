@@ -8,7 +8,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"holdfast/client"
-	"holdfast/client/frames"
+	"holdfast/internal/frames"
 )
 
 // fastHarness is the API without its HTTP listener.

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"holdfast/client/frames"
+	"holdfast/internal/frames"
 )
 
 // introduced is a connection that hears when its client is no stranger any more.

@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"holdfast/client/clienttest"
+	"holdfast/internal/clienttest"
 	"holdfast/node/internal/api"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 // guards P10

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 )
 
 // guards P8: the record of a change says no more than this node knows of it.

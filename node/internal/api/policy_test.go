@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"holdfast/client"
-	"holdfast/client/frames"
 	"holdfast/fsm"
+	"holdfast/internal/frames"
 )
 
 // generous grants everything but the folder /kept, and takes any rules but bad

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"holdfast/client"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/api/internal/core"
 	"holdfast/node/internal/lib/share"
 )

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 )
 
 func TestSubmitGetListWait(t *testing.T) {

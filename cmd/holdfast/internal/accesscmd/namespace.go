@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/units"
 )
 
 func NamespaceCmd(a *cli.App) *cobra.Command {

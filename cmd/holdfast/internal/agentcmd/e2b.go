@@ -18,9 +18,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/atomicfile"
 	"holdfast/cmd/holdfast/internal/accesscmd"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/atomicfile"
 )
 
 // e2bScopes are those of a personal token for the SDKs. A template's build stores an

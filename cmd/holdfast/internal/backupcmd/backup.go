@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/backup"
-	"holdfast/client/bucket"
-	"holdfast/client/textfile"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/backup"
+	"holdfast/internal/bucket"
+	"holdfast/internal/textfile"
+	"holdfast/internal/units"
 )
 
 func BackupCmd(a *cli.App) *cobra.Command {

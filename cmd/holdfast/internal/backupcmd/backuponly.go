@@ -8,8 +8,8 @@ import (
 	"fmt"
 
 	"holdfast/client"
-	"holdfast/client/backup"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/backup"
 )
 
 // restoreFromBackup is 'backup restore --only'.

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/backup"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/workspacecmd"
+	"holdfast/internal/backup"
 )
 
 func backupRestoreWorkspaceCmd(a *cli.App) *cobra.Command {

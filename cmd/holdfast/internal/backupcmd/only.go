@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/units"
 )
 
 // onlyHelp is part of the help of both commands that restore.

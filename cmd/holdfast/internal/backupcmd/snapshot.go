@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/client"
-	"holdfast/client/sealed"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/sealed"
+	"holdfast/internal/units"
 )
 
 func SnapshotCmd(a *cli.App) *cobra.Command {

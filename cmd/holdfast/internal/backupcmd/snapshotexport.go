@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/client/sealed"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/nodecmd"
+	"holdfast/internal/sealed"
+	"holdfast/internal/units"
 	"holdfast/node"
 )
 

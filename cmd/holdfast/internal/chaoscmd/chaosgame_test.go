@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"holdfast/chaos/gameday"
-	"holdfast/client/clienttest"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/runner"
+	"holdfast/internal/clienttest"
 )
 
 var commands = runner.Commands{{Group: runner.Operate, Build: ChaosCmd}}

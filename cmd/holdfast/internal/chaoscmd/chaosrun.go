@@ -22,8 +22,8 @@ import (
 	"holdfast/chaos/run"
 	"holdfast/chaos/scenario"
 	"holdfast/chaos/scenarios"
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/textfile"
 )
 
 // chaosFlags are the flags of 'chaos run'.

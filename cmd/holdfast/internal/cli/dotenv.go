@@ -6,8 +6,8 @@ import (
 	"io"
 	"os"
 
-	"holdfast/client/lazyregexp"
-	"holdfast/client/textfile"
+	"holdfast/internal/lazyregexp"
+	"holdfast/internal/textfile"
 )
 
 const envPrefix = "HOLDFAST_"

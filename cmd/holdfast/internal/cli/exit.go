@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 )
 
 // Exit codes. They are part of the command line's contract.

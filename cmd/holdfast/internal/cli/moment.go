@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 // Moment reads a date, a time, or how long ago it was; nothing is the zero time.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"holdfast/client/atomicfile"
+	"holdfast/internal/atomicfile"
 )
 
 // ForceFlag lets a command replace what its flag or argument names.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 )
 
 // Profiles is the file of known clusters.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 // Progress is a line on a terminal that counts what was done. On anything else

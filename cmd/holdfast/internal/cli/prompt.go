@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 )
 
 // PromptLine reads one line, with a prompt on a terminal. It reads no further,

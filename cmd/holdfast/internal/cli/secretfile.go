@@ -6,7 +6,7 @@ import (
 	"io"
 	"os"
 
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 )
 
 // maxSecret bounds a file that holds one secret.

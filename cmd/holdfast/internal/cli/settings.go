@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 )
 
 const ConnectionHelp = `Connection settings, in order of precedence:

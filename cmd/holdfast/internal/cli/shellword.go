@@ -3,7 +3,7 @@ package cli
 import (
 	"strings"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 var plainWord = lazyregexp.New(`^[\w@%+=:,./-]+$`)

@@ -3,7 +3,7 @@ package cli
 import (
 	"context"
 
-	"holdfast/client/unixsock"
+	"holdfast/internal/unixsock"
 )
 
 // answers tells whether someone listens on a unix socket: a node that was

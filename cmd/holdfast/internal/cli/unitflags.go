@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 // AcceptUnits lets the duration flags of c and its subcommands take days, and

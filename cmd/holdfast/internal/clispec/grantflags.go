@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 // specWords are the flags of a spec whose value is one of a few words.

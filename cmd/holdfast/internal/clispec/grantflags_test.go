@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"holdfast/client"
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 func TestParseScratch(t *testing.T) {

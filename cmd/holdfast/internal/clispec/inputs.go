@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/client"
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 func fileGrants(t *client.TaskSpec) (words []string) {

@@ -7,8 +7,8 @@ import (
 	"os"
 
 	"holdfast/client"
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/textfile"
 )
 
 // Reader yields the entries of a file one by one, then io.EOF.

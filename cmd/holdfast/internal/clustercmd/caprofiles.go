@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/textfile"
 )
 
 // repinProfiles moves the profiles that trust only the old CA, and their sessions,

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/units"
 )
 
 const statusHelp = `Show what is wrong with the cluster and what to do about it, then its leader,

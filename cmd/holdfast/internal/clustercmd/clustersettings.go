@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/textfile"
 )
 
 func ClusterSettingsCmd(a *cli.App) *cobra.Command {

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/units"
 )
 
 func NodesCmd(a *cli.App) *cobra.Command {

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/textfile"
 )
 
 func PolicyCmd(a *cli.App) *cobra.Command {

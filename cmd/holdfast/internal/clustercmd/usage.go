@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/lazyregexp"
 )
 
 func UsageCmd(a *cli.App) *cobra.Command {

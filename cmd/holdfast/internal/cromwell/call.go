@@ -19,10 +19,10 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/atomicfile"
 	"holdfast/client/blob"
-	"holdfast/client/lazyregexp"
-	"holdfast/client/units"
+	"holdfast/internal/atomicfile"
+	"holdfast/internal/lazyregexp"
+	"holdfast/internal/units"
 )
 
 //go:embed launch.sh

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"holdfast/client/atomicfile"
+	"holdfast/internal/atomicfile"
 )
 
 const (

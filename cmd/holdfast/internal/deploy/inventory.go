@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/sshpool"
+	"holdfast/internal/textfile"
 )
 
 // The roles of a host.

@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"holdfast/client"
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 )
 
 // This file is what Options.KeepWork adds to an upgrade: a busy node gets a successor with the new binary instead of a restart.

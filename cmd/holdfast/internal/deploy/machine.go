@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/sshpool"
+	"holdfast/internal/textfile"
 )
 
 const (

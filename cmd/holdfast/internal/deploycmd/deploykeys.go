@@ -9,8 +9,8 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"holdfast/client"
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/textfile"
 )
 
 func deployKeysCmd(a *cli.App) *cobra.Command {

@@ -16,12 +16,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/imagebuild"
-	"holdfast/client/imagebuild/dockerfile"
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/imagebuild"
+	"holdfast/internal/imagebuild/dockerfile"
+	"holdfast/internal/textfile"
 )
 
 // A build's limits, unless flags give others. Compilers and package managers need more than a task's.

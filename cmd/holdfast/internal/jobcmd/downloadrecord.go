@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/atomicfile"
+	"holdfast/internal/atomicfile"
 )
 
 // maxDownloadRecords is for how many destinations the latest downloads are remembered.

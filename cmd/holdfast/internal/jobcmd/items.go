@@ -9,10 +9,10 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/jobfile"
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
+	"holdfast/internal/jobfile"
+	"holdfast/internal/textfile"
 )
 
 // readRows returns an item for each row of a CSV or TSV file, and says how it read the file.

@@ -13,10 +13,10 @@ import (
 	"unicode/utf8"
 
 	"holdfast/client"
-	"holdfast/client/jobfile"
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
+	"holdfast/internal/jobfile"
+	"holdfast/internal/textfile"
 )
 
 // maxJobFileBytes is the API's default limit for a job.

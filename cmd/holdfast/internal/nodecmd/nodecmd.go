@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/client"
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/textfile"
 	"holdfast/node"
 )
 

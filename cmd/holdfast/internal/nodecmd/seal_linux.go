@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/sealed"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/sealed"
 	"holdfast/node"
 )
 

@@ -18,9 +18,9 @@ import (
 	"golang.org/x/term"
 
 	"holdfast/client"
-	"holdfast/client/textfile"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
+	"holdfast/internal/textfile"
 )
 
 func SecretCmd(a *cli.App) *cobra.Command {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 // DescribeNodes returns the lines of scontrol show node, for some nodes or for all.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // The options that describe a job, for NewParser.

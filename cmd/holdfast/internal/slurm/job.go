@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 	"holdfast/sandbox/supervisor"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/units"
+	"holdfast/internal/units"
 	"holdfast/sandbox/supervisor"
 )
 

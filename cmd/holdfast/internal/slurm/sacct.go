@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // SacctOptions are for NewParser.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // maxTimeFormatBytes is Slurm's limit.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/internal/poll"
 	"holdfast/sandbox/supervisor"
 )
 

@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/execcmd"
 	"holdfast/cmd/holdfast/internal/slurm"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/poll"
 	"holdfast/sandbox/supervisor"
 )
 

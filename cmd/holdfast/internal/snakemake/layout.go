@@ -11,7 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 const workDir = "/work"

@@ -15,7 +15,7 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/atomicfile"
+	"holdfast/internal/atomicfile"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // Profile describes a Snakemake profile that runs jobs through the CLI.

@@ -13,7 +13,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/private"
+	"holdfast/internal/private"
 )
 
 const (

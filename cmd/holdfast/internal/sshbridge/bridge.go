@@ -32,7 +32,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"holdfast/client"
-	"holdfast/client/bulkcopy"
+	"holdfast/internal/bulkcopy"
 )
 
 // DefaultUser is the SSH user name that stands for the workspace's own user.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/kevinburke/ssh_config"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // The library reads neither quotes in Include nor a second criterion in Match, and

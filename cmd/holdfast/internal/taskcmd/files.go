@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/safetar"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/jobcmd"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/safetar"
+	"holdfast/internal/units"
 )
 
 func FilesCmd(a *cli.App) *cobra.Command {

@@ -14,11 +14,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
 	"holdfast/cmd/holdfast/internal/jobcmd"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/units"
 )
 
 func GetCmd(a *cli.App) *cobra.Command {

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/lazyregexp"
+	"holdfast/internal/units"
 )
 
 func DescribeEgress(traffic []client.HostTraffic) string {

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"holdfast/client"
-	"holdfast/client/clienttest"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/clienttest"
 )
 
 // Who runs a task that fits nowhere must not look at an empty screen for ever.

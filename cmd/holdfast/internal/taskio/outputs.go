@@ -20,8 +20,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/units"
 )
 
 // copyBack downloads the outputs of a task that run has followed to its end.

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"holdfast/client"
-	"holdfast/client/bulkcopy"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/bulkcopy"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
 	"holdfast/cmd/holdfast/internal/clustercmd"
+	"holdfast/internal/units"
 )
 
 func TemplateCmd(a *cli.App) *cobra.Command {

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
+	"holdfast/internal/units"
 )
 
 // VolumeCmd returns the commands for volumes.

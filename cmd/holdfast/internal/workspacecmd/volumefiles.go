@@ -12,9 +12,9 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/private"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/private"
+	"holdfast/internal/units"
 )
 
 // splitVolumePath returns empty strings for a local path.

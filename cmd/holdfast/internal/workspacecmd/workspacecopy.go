@@ -13,9 +13,9 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/private"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/private"
+	"holdfast/internal/units"
 )
 
 func workspaceCopyCmd(a *cli.App) *cobra.Command {

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/units"
 )
 
 func workspaceFileCmd(a *cli.App) *cobra.Command {

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/units"
 )
 
 const onLossUsage = "after a loss of files or processes: fail the next call (default), fail-always, or warn"

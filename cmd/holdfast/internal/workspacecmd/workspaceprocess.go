@@ -14,10 +14,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/execcmd"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/units"
 )
 
 const (

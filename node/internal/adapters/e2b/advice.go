@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/work/interpreter"
 )
 

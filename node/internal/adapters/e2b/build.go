@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/imagebuild"
 	"holdfast/fsm"
+	"holdfast/internal/imagebuild"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/work/workspace"
 )

@@ -14,7 +14,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // The files that a build copies wait in a workspace of the caller's. So any server finds

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/imagebuild"
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/imagebuild"
+	"holdfast/internal/lazyregexp"
 )
 
 var accountName = lazyregexp.New(`^[a-zA-Z_][\w.-]{0,31}$`)

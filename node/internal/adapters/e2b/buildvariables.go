@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/client/imagebuild/dockerfile"
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/imagebuild/dockerfile"
+	"holdfast/internal/lazyregexp"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/imagebuild"
+	"holdfast/internal/imagebuild"
 )
 
 // snapshot is a named save.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/imagebuild"
+	"holdfast/internal/imagebuild"
 	"holdfast/node/internal/work/sessions"
 )
 

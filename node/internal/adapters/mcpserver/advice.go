@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // toolTerms rewrites the API's messages for a model, which knows tools and their

@@ -13,7 +13,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/work/sessions"
 )
 

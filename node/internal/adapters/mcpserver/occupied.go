@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/work/workspace"
 )

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 // Sizes that leave room in a model's context.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/security/owners"

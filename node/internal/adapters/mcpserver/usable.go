@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/framework/pipeline"
 )
 

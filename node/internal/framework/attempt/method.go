@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/poll"
-	"holdfast/client/stall"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/worker"
 	"holdfast/node/internal/lib/rpc"

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/framework/worker"

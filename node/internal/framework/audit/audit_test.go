@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

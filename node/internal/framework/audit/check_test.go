@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 // written makes a log of so many records in one file.

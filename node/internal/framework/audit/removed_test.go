@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 // guards P8

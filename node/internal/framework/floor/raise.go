@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/lib/rpc"
 )
 

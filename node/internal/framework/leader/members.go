@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/client/poll"
 	"holdfast/consensus"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/worker/lease"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/cedar-policy/cedar-go"
 
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 )
 
 // This file keeps a new text from ending rules that its author may not have seen.

@@ -7,8 +7,8 @@ import (
 	"github.com/cedar-policy/cedar-go"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 )
 
 const typeRegistry cedar.EntityType = "Registry" // HOST[:PORT], or "imported"

@@ -10,9 +10,9 @@ import (
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 
 	"holdfast/client"
-	"holdfast/client/bucket"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/bucket"
+	"holdfast/internal/lazyregexp"
 )
 
 const typePrefix cedar.EntityType = "Prefix" // s3://BUCKET/PREFIX/; with what is below it

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/strictjson"
 	"holdfast/fsm"
+	"holdfast/internal/strictjson"
 )
 
 // Definition describes a setting of any type.

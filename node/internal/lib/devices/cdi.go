@@ -13,7 +13,7 @@ import (
 
 	cdi "tags.cncf.io/container-device-interface/specs-go"
 
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 	"holdfast/sandbox"
 )
 

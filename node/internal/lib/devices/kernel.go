@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 	"holdfast/sandbox"
 )
 

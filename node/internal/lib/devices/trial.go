@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 	"holdfast/sandbox"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/client/units"
 	"holdfast/consensus/storage"
+	"holdfast/internal/units"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"os"
 
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 	"holdfast/node/internal/lib/readonly"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/goleak"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 )
 
 // A probe that is under way when its node ends goes on until its time is over: up

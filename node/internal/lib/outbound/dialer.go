@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // AnyHost is the Pattern.Host of every public host.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/client/stall"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/lib/bufpool"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"holdfast/client/stall"
+	"holdfast/internal/stall"
 )
 
 // trickle reads 4 KiB a second.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"holdfast/client/stall"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/lib/rpc"
 )
 

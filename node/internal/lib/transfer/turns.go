@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"sync"
 
-	"holdfast/client/stall"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/lib/share"
 )

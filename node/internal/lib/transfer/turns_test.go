@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"holdfast/client/stall"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/lib/rpc"
 )
 

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/framework/auth"
 	"holdfast/node/internal/security/events"
 	"holdfast/transport/pki"

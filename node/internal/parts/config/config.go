@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/textfile"
-	"holdfast/client/units"
 	"holdfast/fsm"
+	"holdfast/internal/textfile"
+	"holdfast/internal/units"
 	"holdfast/node/internal/lib/devices"
 	"holdfast/node/internal/lib/outbound"
 )

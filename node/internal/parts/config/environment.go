@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 // FromEnv overrides c by HOLDFAST_ variables, one per line of the file:

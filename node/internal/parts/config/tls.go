@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 	"holdfast/transport/pki"
 )
 

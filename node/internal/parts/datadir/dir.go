@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"holdfast/client/atomicfile"
-	"holdfast/client/textfile"
+	"holdfast/internal/atomicfile"
+	"holdfast/internal/textfile"
 	"holdfast/node/internal/parts/config"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/jpillora/backoff"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/fsm"
+	"holdfast/internal/units"
 	"holdfast/node/internal/lib/diskspace"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/parts/datadir"
 	"holdfast/node/internal/security/certs"

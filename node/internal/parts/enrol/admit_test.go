@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/audit"
 	"holdfast/node/internal/framework/auth"
 	"holdfast/transport"

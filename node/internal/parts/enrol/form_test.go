@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/parts/config"
 	"holdfast/node/internal/parts/datadir"
 	"holdfast/transport"

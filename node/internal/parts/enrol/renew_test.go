@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/parts/datadir"
 	"holdfast/transport"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"holdfast/client"
-	"holdfast/client/clienttest"
+	"holdfast/internal/clienttest"
 )
 
 // A node that may not leave is what it was before.

@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/consensus"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/audit"
 	"holdfast/node/internal/parts/enrol"
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/consensus"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/lib/coalesce"
 	"holdfast/node/internal/lib/rollcall"
 	"holdfast/node/internal/lib/rpc"

@@ -7,9 +7,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"holdfast/client/atomicfile"
 	"holdfast/consensus/storage"
 	"holdfast/fsm"
+	"holdfast/internal/atomicfile"
 	"holdfast/node/internal/framework/worker"
 	"holdfast/node/internal/framework/worker/protocol"
 )

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"holdfast/client"
-	"holdfast/client/textfile"
+	"holdfast/internal/textfile"
 	"holdfast/transport/pki"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/client/atomicfile"
+	"holdfast/internal/atomicfile"
 )
 
 // holdersFile is in the data directory.

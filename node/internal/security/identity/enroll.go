@@ -12,8 +12,8 @@ import (
 	"github.com/pquerna/otp/totp"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/framework/pipeline"
 )
 

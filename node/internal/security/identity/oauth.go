@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/settings"
 	"holdfast/node/internal/security/sso"

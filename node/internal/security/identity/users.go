@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/framework/pipeline"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/settings"
 )

@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"holdfast/client"
-	"holdfast/client/sealed"
+	"holdfast/internal/sealed"
 )
 
 // Status returns a directory's state, one of the client.Seal constants, and its method.

@@ -1,7 +1,7 @@
 // Package seal encrypts the two key files of a data directory.
 //
 // A sealed directory has keys.sealed instead of node.key and store.key. That
-// file holds both keys twice, in the format of client/sealed: once under the
+// file holds both keys twice, in the format of internal/sealed: once under the
 // operator's secret and once under a recovery key.
 //
 // While keys.sealed exists it is the only source of the keys. It is written

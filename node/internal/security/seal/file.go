@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"holdfast/client/sealed"
-	"holdfast/client/textfile"
+	"holdfast/internal/sealed"
+	"holdfast/internal/textfile"
 )
 
 const (

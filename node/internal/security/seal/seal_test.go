@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"holdfast/client"
-	"holdfast/client/sealed"
+	"holdfast/internal/sealed"
 )
 
 var testKeys = Keys{Node: []byte("the node's key"), Store: []byte("the store's key")}

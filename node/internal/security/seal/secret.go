@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"holdfast/client/sealed"
+	"holdfast/internal/sealed"
 	"holdfast/node/internal/lib/readonly"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // Provider is the configuration of an identity provider.

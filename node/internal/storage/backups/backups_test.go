@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/client/sealed"
 	"holdfast/fsm"
+	"holdfast/internal/sealed"
 	"holdfast/node/internal/framework/statetest"
 	"holdfast/node/internal/security/events"
 	"holdfast/node/internal/security/keyring"

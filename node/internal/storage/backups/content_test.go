@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/client/sealed"
 	"holdfast/fsm"
+	"holdfast/internal/sealed"
 	"holdfast/node/internal/framework/statetest"
 	"holdfast/node/internal/lib/diskspace"
 )

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"holdfast/client/atomicfile"
+	"holdfast/internal/atomicfile"
 )
 
 // These files in the data directory record that backups have gone to another file system.

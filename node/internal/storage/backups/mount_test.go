@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/client/sealed"
+	"holdfast/internal/sealed"
 )
 
 func TestBackupsWaitForTheirMount(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"holdfast/client/stall"
+	"holdfast/internal/stall"
 )
 
 // arrivals are the objects that are on their way to this node, so that none comes twice.

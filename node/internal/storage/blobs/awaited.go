@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/leader"
 )
 

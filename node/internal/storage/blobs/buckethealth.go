@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/lib/outcome"
 )

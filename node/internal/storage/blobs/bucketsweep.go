@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/leader"
 	"holdfast/node/internal/lib/outcome"
 )

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"holdfast/client"
-	s3 "holdfast/client/bucket"
-	"holdfast/client/stall"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/settings"

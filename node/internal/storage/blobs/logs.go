@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/client"
-	"holdfast/client/stall"
 	"holdfast/fsm"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/framework/leader"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/lib/outcome"

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"holdfast/client/stall"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/lib/transfer"
 )

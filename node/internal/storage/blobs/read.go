@@ -10,9 +10,9 @@ import (
 	"slices"
 
 	"holdfast/client"
-	s3 "holdfast/client/bucket"
-	"holdfast/client/stall"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/lib/transfer"

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/stall"
 	"holdfast/fsm"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/lib/bufpool"
 	"holdfast/node/internal/lib/rpc"

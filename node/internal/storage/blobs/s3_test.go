@@ -13,8 +13,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/bucket/buckettest"
 	"holdfast/fsm"
+	"holdfast/internal/bucket/buckettest"
 	"holdfast/node/internal/security/keyring"
 	"holdfast/node/internal/security/secrets"
 )

@@ -9,8 +9,8 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
-	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/security/notify"
 	"holdfast/node/internal/security/secrets"

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/fsm"
+	"holdfast/internal/units"
 	"holdfast/node/internal/framework/settings"
 )
 

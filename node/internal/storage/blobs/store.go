@@ -20,9 +20,9 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/stall"
 	"holdfast/consensus"
 	"holdfast/fsm"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/lib/diskspace"

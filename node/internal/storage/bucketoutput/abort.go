@@ -10,8 +10,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
 
-	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/framework/leader"
 	"holdfast/node/internal/lib/outcome"
 	"holdfast/node/internal/lib/rpc"

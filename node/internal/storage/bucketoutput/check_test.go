@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"holdfast/client/bucket/buckettest"
 	"holdfast/fsm"
+	"holdfast/internal/bucket/buckettest"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/policy"
 	"holdfast/node/internal/storage/urlinput"

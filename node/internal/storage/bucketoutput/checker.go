@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	s3 "holdfast/client/bucket"
-	"holdfast/client/stall"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/lib/share"
 )
 

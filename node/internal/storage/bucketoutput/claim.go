@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"holdfast/client/blob"
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 )
 
 // This file lets tasks with the same directory publish one after the other. That holds within one

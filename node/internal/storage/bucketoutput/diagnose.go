@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"holdfast/client"
-	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/storage/blobs"

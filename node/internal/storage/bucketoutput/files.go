@@ -15,7 +15,7 @@ import (
 	"syscall"
 
 	"holdfast/client/blob"
-	"holdfast/client/units"
+	"holdfast/internal/units"
 )
 
 // maxInflation bounds how much larger than the working directory its outputs may be, through

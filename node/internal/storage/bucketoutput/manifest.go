@@ -18,8 +18,8 @@ import (
 	"unicode/utf8"
 
 	"holdfast/client/blob"
-	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/storage/urlinput"
 )
 

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"holdfast/client/bucket/buckettest"
 	"holdfast/fsm"
+	"holdfast/internal/bucket/buckettest"
 	"holdfast/node/internal/framework/attempt"
 )
 

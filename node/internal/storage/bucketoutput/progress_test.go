@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"holdfast/client/bucket/buckettest"
+	"holdfast/internal/bucket/buckettest"
 )
 
 func TestProgressCountsWithinAPart(t *testing.T) {

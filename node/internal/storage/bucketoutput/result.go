@@ -14,8 +14,8 @@ import (
 	"strings"
 
 	"holdfast/client"
-	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/policy"
 	"holdfast/node/internal/storage/archive"

@@ -14,9 +14,9 @@ import (
 	"testing"
 
 	"holdfast/client/blob"
-	s3 "holdfast/client/bucket"
-	"holdfast/client/bucket/buckettest"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/bucket/buckettest"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/statetest"

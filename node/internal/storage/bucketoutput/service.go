@@ -17,8 +17,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/lifetime"
 	"holdfast/node/internal/framework/pipeline"

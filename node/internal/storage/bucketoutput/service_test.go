@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/client/bucket/buckettest"
 	"holdfast/fsm"
+	"holdfast/internal/bucket/buckettest"
 	"holdfast/node/internal/storage/urlinput"
 )
 

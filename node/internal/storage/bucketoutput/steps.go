@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	s3 "holdfast/client/bucket"
-	"holdfast/client/stall"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/lib/rpc"

@@ -17,9 +17,9 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"holdfast/client"
-	s3 "holdfast/client/bucket"
-	"holdfast/client/bucket/buckettest"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/bucket/buckettest"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/rpc"
 )

@@ -7,8 +7,8 @@ import (
 	"io"
 	"sync"
 
-	"holdfast/client/safetar"
-	"holdfast/client/stall"
+	"holdfast/internal/safetar"
+	"holdfast/internal/stall"
 )
 
 // This file serves a result as the tar that the cluster's store would have had. So every

@@ -14,9 +14,9 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	s3 "holdfast/client/bucket"
-	"holdfast/client/stall"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/worker"

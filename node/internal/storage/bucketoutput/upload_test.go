@@ -13,9 +13,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	s3 "holdfast/client/bucket"
-	"holdfast/client/bucket/buckettest"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/bucket/buckettest"
 )
 
 func TestEveryFileBecomesAnObject(t *testing.T) {

@@ -1,5 +1,5 @@
 // Package buildcache bounds the bytes of each namespace's build cache: the named saves in
-// which package client/imagebuild keeps steps and cache mounts. It has one duty, on the leader.
+// which package internal/imagebuild keeps steps and cache mounts. It has one duty, on the leader.
 package buildcache
 
 import (
@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/client/units"
 	"holdfast/fsm"
+	"holdfast/internal/units"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/leader"
 	"holdfast/node/internal/framework/settings"

@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/safetar"
 	"holdfast/fsm"
+	"holdfast/internal/safetar"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/pipeline"

@@ -11,8 +11,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
 	"holdfast/fsm"
+	"holdfast/internal/safetar"
 	"holdfast/node/internal/storage/blobs"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/authn"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // This file runs Docker's credential helpers. Only a server's configuration can name one.

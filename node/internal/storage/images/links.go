@@ -9,7 +9,7 @@ import (
 
 	securejoin "github.com/cyphar/filepath-securejoin"
 
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 // maxLookups is enough for the deepest path that a layer may have, with a few links in

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/fsm"
+	"holdfast/internal/units"
 	"holdfast/node/internal/framework/attempt"
 )
 

@@ -20,8 +20,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 	"golang.org/x/net/http/httpproxy"
 
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/lib/outbound"
 )
 

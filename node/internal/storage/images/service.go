@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/fsm"
+	"holdfast/internal/units"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/settings"

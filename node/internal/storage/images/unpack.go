@@ -20,7 +20,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 	"holdfast/sandbox"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"holdfast/client"
-	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/lib/outbound"
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/lib/share"

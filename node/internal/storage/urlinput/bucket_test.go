@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"holdfast/client"
-	s3 "holdfast/client/bucket"
-	"holdfast/client/bucket/buckettest"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/bucket/buckettest"
 	"holdfast/node/internal/framework/attempt"
 )
 

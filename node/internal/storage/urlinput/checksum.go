@@ -11,8 +11,8 @@ import (
 	"hash"
 	"strings"
 
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 )
 
 // checksum is what a downloaded file must match.

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/lib/outcome"
 	"holdfast/node/internal/lib/transfer"

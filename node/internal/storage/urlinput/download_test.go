@@ -21,8 +21,8 @@ import (
 	"holdfast/chaos/suite"
 	"holdfast/client"
 	"holdfast/client/blob"
-	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/worker"
 )

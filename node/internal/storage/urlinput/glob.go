@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/client/blob"
-	s3 "holdfast/client/bucket"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/lib/share"
 )
 

@@ -13,7 +13,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/net/http/httpproxy"
 
-	s3 "holdfast/client/bucket"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/lib/outbound"

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/client"
-	s3 "holdfast/client/bucket"
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/problem"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"holdfast/chaos/suite"
-	s3 "holdfast/client/bucket"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/lib/share"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"holdfast/client"
-	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/lifetime"
 	"holdfast/node/internal/framework/pipeline"

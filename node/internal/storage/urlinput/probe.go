@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/framework/problem"
 )
 

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	s3 "holdfast/client/bucket"
-	"holdfast/client/stall"
-	"holdfast/client/units"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/stall"
+	"holdfast/internal/units"
 	"holdfast/node/internal/framework/worker"
 )
 

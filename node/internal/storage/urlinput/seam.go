@@ -8,8 +8,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	s3 "holdfast/client/bucket"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/lib/outbound"
 	"holdfast/node/internal/lib/share"

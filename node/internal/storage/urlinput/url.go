@@ -10,10 +10,10 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
-	s3 "holdfast/client/bucket"
-	"holdfast/client/lazyregexp"
-	"holdfast/client/safetar"
 	"holdfast/fsm"
+	s3 "holdfast/internal/bucket"
+	"holdfast/internal/lazyregexp"
+	"holdfast/internal/safetar"
 )
 
 const (

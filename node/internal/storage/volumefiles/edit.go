@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 	"holdfast/node/internal/storage/workcopy/savefile"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 	"holdfast/node/internal/framework/pipeline"
 )
 

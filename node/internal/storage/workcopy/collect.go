@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"holdfast/client/blob"
-	"holdfast/client/stall"
 	"holdfast/fsm"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/storage/blobs"
 	"holdfast/node/internal/storage/workcopy/copystore"

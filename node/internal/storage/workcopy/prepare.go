@@ -8,8 +8,8 @@ import (
 	"net"
 
 	"holdfast/client/blob"
-	"holdfast/client/stall"
 	"holdfast/fsm"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/lib/share"
 	"holdfast/node/internal/storage/blobs"

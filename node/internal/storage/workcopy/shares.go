@@ -6,7 +6,7 @@ import (
 	"math"
 	"syscall"
 
-	"holdfast/client/units"
+	"holdfast/internal/units"
 	"holdfast/node/internal/lib/share"
 	"holdfast/node/internal/storage/workcopy/copystore"
 )

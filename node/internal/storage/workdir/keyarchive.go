@@ -9,7 +9,7 @@ import (
 	"path"
 	"syscall"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // These bound the work that a task's outputs can cause outside its own limits.

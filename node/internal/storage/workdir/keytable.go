@@ -10,8 +10,8 @@ import (
 	"syscall"
 
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
 	"holdfast/fsm"
+	"holdfast/internal/safetar"
 	"holdfast/sandbox"
 )
 

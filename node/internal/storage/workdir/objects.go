@@ -15,8 +15,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/stall"
 	"holdfast/fsm"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/lifetime"

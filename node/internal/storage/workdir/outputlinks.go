@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
 	"holdfast/fsm"
+	"holdfast/internal/safetar"
 )
 
 // No link that leaves the working directory is followed. This file decides which of them fail the task.

@@ -15,8 +15,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/units"
 	"holdfast/fsm"
+	"holdfast/internal/units"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/storage/blobs"
 	"holdfast/node/internal/storage/urlinput"

@@ -18,8 +18,8 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"holdfast/client"
-	"holdfast/client/backup"
-	"holdfast/client/bucket"
+	"holdfast/internal/backup"
+	"holdfast/internal/bucket"
 	"holdfast/node/nodetest"
 )
 

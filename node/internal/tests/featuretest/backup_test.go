@@ -20,10 +20,10 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/backup"
 	"holdfast/client/blob"
-	"holdfast/client/bucket"
-	"holdfast/client/sealed"
+	"holdfast/internal/backup"
+	"holdfast/internal/bucket"
+	"holdfast/internal/sealed"
 	"holdfast/node"
 	"holdfast/node/nodetest"
 )

@@ -15,7 +15,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/bucket"
+	"holdfast/internal/bucket"
 	"holdfast/node/nodetest"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/backup"
 	"holdfast/client/blob"
-	"holdfast/client/bucket"
+	"holdfast/internal/backup"
+	"holdfast/internal/bucket"
 	"holdfast/node/nodetest"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/bucket/buckettest"
+	"holdfast/internal/bucket/buckettest"
 	"holdfast/node"
 	"holdfast/node/nodetest"
 )

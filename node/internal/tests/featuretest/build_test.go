@@ -17,8 +17,8 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/imagebuild"
-	"holdfast/client/imagebuild/dockerfile"
+	"holdfast/internal/imagebuild"
+	"holdfast/internal/imagebuild/dockerfile"
 	"holdfast/node/nodetest"
 	"holdfast/sandbox"
 )

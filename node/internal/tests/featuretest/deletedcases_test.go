@@ -21,8 +21,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/bucket/buckettest"
 	"holdfast/fsm"
+	"holdfast/internal/bucket/buckettest"
 	"holdfast/node/nodetest"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"holdfast/chaos/suite"
-	"holdfast/client/unixsock"
+	"holdfast/internal/unixsock"
 	"holdfast/node/nodetest"
 )
 

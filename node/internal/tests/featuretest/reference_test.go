@@ -13,7 +13,7 @@ import (
 
 	"holdfast/chaos/docs"
 	"holdfast/chaos/suite"
-	"holdfast/client/jobfile"
+	"holdfast/internal/jobfile"
 	"holdfast/node/nodetest"
 )
 

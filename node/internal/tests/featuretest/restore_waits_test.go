@@ -8,8 +8,8 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/backup"
 	"holdfast/fsm"
+	"holdfast/internal/backup"
 	"holdfast/node"
 	"holdfast/node/nodetest"
 )

@@ -9,7 +9,7 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/atomicfile"
+	"holdfast/internal/atomicfile"
 	"holdfast/node"
 	"holdfast/node/nodetest"
 )

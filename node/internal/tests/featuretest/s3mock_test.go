@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"holdfast/client/bucket/buckettest"
+	"holdfast/internal/bucket/buckettest"
 )
 
 // s3Mock serves a strict bucket to one access key with its session token.

@@ -15,8 +15,8 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 )
 
 func TestScheduleFollowsItsTag(t *testing.T) {

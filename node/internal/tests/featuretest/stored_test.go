@@ -18,9 +18,9 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/backup"
 	"holdfast/client/blob"
 	"holdfast/fsm"
+	"holdfast/internal/backup"
 	"holdfast/node"
 	"holdfast/node/nodetest"
 )

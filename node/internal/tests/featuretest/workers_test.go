@@ -17,8 +17,8 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/unixsock"
 	"holdfast/consensus/storage"
+	"holdfast/internal/unixsock"
 	"holdfast/node"
 	"holdfast/node/nodetest"
 )

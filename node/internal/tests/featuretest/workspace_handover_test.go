@@ -14,8 +14,8 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/backup"
 	"holdfast/client/blob"
+	"holdfast/internal/backup"
 	"holdfast/node/nodetest"
 )
 

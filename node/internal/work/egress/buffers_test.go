@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/lib/share"
 )
 

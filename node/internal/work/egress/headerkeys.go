@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // This file decides which values of header rules are hidden in responses. A rule does not say

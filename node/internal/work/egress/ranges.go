@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 )
 
 // This file serves a range without letting a task read an echoed value in pieces. The proxy asks the

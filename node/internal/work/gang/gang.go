@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/worker"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/worker"
 	"holdfast/node/internal/lib/share"

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/work/links"
 )
 

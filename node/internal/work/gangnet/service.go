@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/lib/share"

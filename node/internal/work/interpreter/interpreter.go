@@ -15,7 +15,7 @@ import (
 	"unicode/utf8"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/lib/share"
 	"holdfast/node/internal/work/sessions"

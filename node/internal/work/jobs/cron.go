@@ -11,8 +11,8 @@ import (
 
 	"github.com/robfig/cron/v3"
 
-	"holdfast/client/lazyregexp"
-	"holdfast/client/units"
+	"holdfast/internal/lazyregexp"
+	"holdfast/internal/units"
 )
 
 // Cron is a cron expression in a time zone.

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/lib/share"
 	"holdfast/node/internal/lib/workgroup"

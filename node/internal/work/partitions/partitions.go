@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/fsm"
+	"holdfast/internal/units"
 	"holdfast/node/internal/framework/settings"
 	"holdfast/node/internal/lib/display"
 	"holdfast/node/internal/work/pools"

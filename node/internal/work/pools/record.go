@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/client/units"
 	"holdfast/fsm"
+	"holdfast/internal/units"
 )
 
 // Changes returns the commands that bring the pools' records up to date, deletions first.

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"holdfast/client/poll"
 	"holdfast/fsm"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/worker"
 	"holdfast/sandbox"

@@ -18,7 +18,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/imagebuild/tree"
+	"holdfast/internal/imagebuild/tree"
 	"holdfast/sandbox"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/poll"
+	"holdfast/internal/poll"
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/lib/share"
 )

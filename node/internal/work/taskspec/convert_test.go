@@ -13,8 +13,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"holdfast/client"
-	"holdfast/client/strictjson"
 	"holdfast/fsm"
+	"holdfast/internal/strictjson"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/sandbox"

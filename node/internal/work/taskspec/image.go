@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	secretstore "holdfast/node/internal/security/secrets"

@@ -13,8 +13,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/stall"
 	"holdfast/fsm"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/storage/workcopy"
 	"holdfast/node/internal/work/workspace/lifecycle"
 	"holdfast/node/internal/work/workspace/memoryfile"

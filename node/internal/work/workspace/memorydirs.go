@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/client/stall"
+	"holdfast/internal/stall"
 	"holdfast/node/internal/lib/diskspace"
 	"holdfast/node/internal/lib/share"
 	"holdfast/node/internal/storage/workcopy"

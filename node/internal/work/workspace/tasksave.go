@@ -10,8 +10,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/worker"

@@ -28,7 +28,7 @@ const (
 	slotWait   = 5 * time.Second
 )
 
-// backupRoutes serves backups with content; see package client/backup.
+// backupRoutes serves backups with content; see package internal/backup.
 type backupRoutes struct {
 	*Routes
 	slots      chan struct{} // one for each chunk in memory

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/api/internal/core"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/display"

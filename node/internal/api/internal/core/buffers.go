@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/strictjson"
+	"holdfast/internal/strictjson"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/share"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/danielgtaylor/huma/v2/queryparam"
 
 	"holdfast/client"
-	"holdfast/client/strictjson"
+	"holdfast/internal/strictjson"
 	"holdfast/node/internal/framework/problem"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/framework/auth"
 	"holdfast/node/internal/framework/problem"
 )

@@ -6,8 +6,8 @@ import (
 	"net/http"
 
 	"holdfast/client"
-	"holdfast/client/jobfile"
-	"holdfast/client/textfile"
+	"holdfast/internal/jobfile"
+	"holdfast/internal/textfile"
 	"holdfast/node/internal/api/internal/core"
 	"holdfast/node/internal/framework/problem"
 )

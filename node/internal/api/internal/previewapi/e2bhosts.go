@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/adapters/e2b"
 	"holdfast/node/internal/api/internal/core"
 	"holdfast/node/internal/framework/pipeline"

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/adapters/e2b"
 	"holdfast/node/internal/api/internal/core"
 	"holdfast/node/internal/api/internal/workspaceapi"

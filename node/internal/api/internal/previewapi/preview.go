@@ -19,8 +19,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"holdfast/client"
-	"holdfast/client/lazyregexp"
 	"holdfast/fsm"
+	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/adapters/e2b"
 	"holdfast/node/internal/api/internal/core"
 	"holdfast/node/internal/api/internal/workspaceapi"

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/bucket"
 	"holdfast/fsm"
+	"holdfast/internal/bucket"
 	"holdfast/node/internal/api/internal/core"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"

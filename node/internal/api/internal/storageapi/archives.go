@@ -15,7 +15,7 @@ import (
 	"unicode/utf8"
 
 	"holdfast/client"
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 	"holdfast/node/internal/api/internal/core"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/frames"
 	"holdfast/fsm"
+	"holdfast/internal/frames"
 	"holdfast/node/internal/api/internal/core"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 
-	"holdfast/client/frames"
+	"holdfast/internal/frames"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"io"
 	"testing"
 
-	"holdfast/client/frames"
+	"holdfast/internal/frames"
 )
 
 // Frames of any cut arrive whole, and the buffer does not stay large.

@@ -5,7 +5,7 @@ import (
 	"unicode/utf8"
 
 	"holdfast/client"
-	"holdfast/client/frames"
+	"holdfast/internal/frames"
 )
 
 // scan reads the usual subset of CBOR from a string: definite lengths, no

@@ -12,8 +12,8 @@ import (
 	"pgregory.net/rapid"
 
 	"holdfast/client"
-	"holdfast/client/frames"
 	"holdfast/fsm"
+	"holdfast/internal/frames"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/work/taskspec"
 )

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"holdfast/client"
-	"holdfast/client/units"
 	"holdfast/fsm"
+	"holdfast/internal/units"
 	"holdfast/node/internal/api/internal/core"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"

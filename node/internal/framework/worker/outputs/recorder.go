@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"holdfast/client/units"
 	"holdfast/consensus/storage"
+	"holdfast/internal/units"
 	"holdfast/node/internal/framework/worker"
 	"holdfast/node/internal/lib/share"
 )

@@ -5,8 +5,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"holdfast/client/atomicfile"
 	"holdfast/fsm"
+	"holdfast/internal/atomicfile"
 )
 
 // Sync makes the files of a finished attempt outlast a power failure.

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 // Delta is how a save differs from one that has been unpacked as a base layer. Applied

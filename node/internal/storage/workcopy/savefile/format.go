@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 // Format says what a save may hold. Unpack reads all formats.

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 	"holdfast/sandbox"
 )
 

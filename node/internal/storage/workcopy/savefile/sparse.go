@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 // affordsHoles reports whether the save can hold the holes of a file that it must fill.

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 const reserveBatch = 1024 // inodes

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"holdfast/client/blob"
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 )
 
 func tarOf(t *testing.T, headers ...tar.Header) io.Reader {

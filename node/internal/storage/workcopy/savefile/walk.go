@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 	"holdfast/sandbox/nested"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/jobfile"
 	"holdfast/fsm"
+	"holdfast/internal/jobfile"
 )
 
 const splitFilterGather = `

@@ -12,8 +12,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/jobfile"
 	"holdfast/fsm"
+	"holdfast/internal/jobfile"
 	"holdfast/node/internal/storage/archive"
 	"holdfast/node/internal/storage/blobs"
 	"holdfast/node/internal/storage/urlinput"

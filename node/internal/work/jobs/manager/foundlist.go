@@ -10,9 +10,9 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/client/jobfile"
-	"holdfast/client/textfile"
 	"holdfast/fsm"
+	"holdfast/internal/jobfile"
+	"holdfast/internal/textfile"
 	"holdfast/node/internal/work/jobs"
 )
 

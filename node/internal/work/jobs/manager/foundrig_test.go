@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/jobfile"
 	"holdfast/fsm"
+	"holdfast/internal/jobfile"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/statetest"
 	"holdfast/node/internal/storage/archive"

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/client/strictjson"
 	"holdfast/fsm"
+	"holdfast/internal/strictjson"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/share"

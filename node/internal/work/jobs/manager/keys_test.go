@@ -10,8 +10,8 @@ import (
 
 	"holdfast/chaos/suite"
 	"holdfast/client"
-	"holdfast/client/jobfile"
 	"holdfast/fsm"
+	"holdfast/internal/jobfile"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/share"
 )

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"holdfast/client/safetar"
+	"holdfast/internal/safetar"
 	"holdfast/node/internal/work/jobs"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/private"
 	"holdfast/fsm"
+	"holdfast/internal/private"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/work/sessions"

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"holdfast/client/blob"
-	"holdfast/client/private"
-	"holdfast/client/safetar"
+	"holdfast/internal/private"
+	"holdfast/internal/safetar"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/work/workspace"
 )

@@ -66,7 +66,7 @@ export async function readLines(path: string, files: File[]): Promise<string[]> 
   }
 }
 
-// The well-known stores of credentials, as in client/private/stores.go.
+// The well-known stores of credentials, as in internal/private/stores.go.
 const stores = [
   /\/\.env(\.(prod|production|([^/]*\.)?local))?$/,
   /\/\.(Renviron|netrc|git-credentials|pgpass|pypirc|s3cfg|vault-token)$/,
