@@ -160,8 +160,8 @@ var cliParts = map[string][]string{
 	"backupcmd":    {"cli", "nodecmd", "workspacecmd"},
 	"chaoscmd":     {"cli", "nodecmd"},
 	"clustercmd":   {"cli", "taskio"},
-	"cromwellcmd":  {"cli", "clispec", "cromwell", "engine", "taskio"},
-	"deploycmd":    {"cli", "deploy", "sshpool"},
+	"cromwellcmd":  {"cli", "clispec", "engine", "taskio"},
+	"deploycmd":    {"cli"},
 	"execcmd":      {"cli", "clispec", "taskio"},
 	"imagecmd":     {"cli", "clispec", "taskio"},
 	"jobcmd":       {"cli", "clispec", "taskio"},
@@ -170,20 +170,15 @@ var cliParts = map[string][]string{
 	"nodecmd":      {"cli", "clustercmd"},
 	"secretcmd":    {"cli", "clispec", "taskio"},
 	"slurmcmd":     {"cli", "clispec", "execcmd", "slurm", "taskio"},
-	"snakemakecmd": {"cli", "clispec", "engine", "snakemake", "taskio"},
+	"snakemakecmd": {"cli", "clispec", "engine", "taskio"},
 	"taskcmd":      {"cli", "clispec", "jobcmd", "taskio", "taskpipe"},
-	"workspacecmd": {"cli", "clispec", "clustercmd", "execcmd", "imagecmd", "sftpserver", "slurm", "sshbridge", "taskio"},
+	"workspacecmd": {"cli", "clispec", "clustercmd", "execcmd", "imagecmd", "slurm", "sshbridge", "taskio"},
 
 	// Libraries, which know nothing of flags or terminals.
-	"cromwell":   {},
-	"deploy":     {"sshpool"},
-	"sftpserver": {},
-	"slurm":      {},
-	"snakemake":  {},
-	"sshbridge":  {"sftpserver"},
-	"sshpool":    {},
-	"taskpipe":   {},
-	"uiproxy":    {},
+	"slurm":     {},
+	"sshbridge": {},
+	"taskpipe":  {},
+	"uiproxy":   {},
 }
 
 // cliImportProblem is importProblem for an import of one package in cliPackages by another.

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"holdfast/cmd/holdfast/internal/sshpool"
-	"holdfast/cmd/holdfast/internal/sshpool/sshtest"
+	"holdfast/internal/sshpool"
+	"holdfast/internal/sshpool/sshtest"
 	"holdfast/node"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"holdfast/cmd/holdfast/internal/sshpool"
+	"holdfast/internal/sshpool"
 )
 
 func TestHostKeyProbe(t *testing.T) {

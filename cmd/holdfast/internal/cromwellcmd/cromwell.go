@@ -16,9 +16,9 @@ import (
 	"holdfast/client/blob"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
-	"holdfast/cmd/holdfast/internal/cromwell"
 	"holdfast/cmd/holdfast/internal/engine"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/cromwell"
 )
 
 func CromwellCmd(a *cli.App) *cobra.Command {

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/deploy"
-	"holdfast/cmd/holdfast/internal/sshpool"
+	"holdfast/internal/deploy"
+	"holdfast/internal/sshpool"
 )
 
 func DeployCmd(a *cli.App) *cobra.Command {

@@ -10,7 +10,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/deploy"
+	"holdfast/internal/deploy"
 )
 
 const pinFetchTimeout = 5 * time.Second

@@ -15,7 +15,7 @@ import (
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
 	"holdfast/cmd/holdfast/internal/engine"
-	"holdfast/cmd/holdfast/internal/snakemake"
+	"holdfast/internal/snakemake"
 )
 
 func SnakemakeCmd(a *cli.App) *cobra.Command {

@@ -16,8 +16,8 @@ import (
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
 	"holdfast/cmd/holdfast/internal/engine"
-	"holdfast/cmd/holdfast/internal/snakemake"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/snakemake"
 )
 
 type snakemakeFlags struct {

@@ -9,7 +9,7 @@ import (
 	"github.com/pkg/sftp"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/sftpserver"
+	"holdfast/internal/sftpserver"
 )
 
 func TestOnlyTheFaultySFTPServerGetsAWarning(t *testing.T) {

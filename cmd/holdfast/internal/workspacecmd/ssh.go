@@ -18,8 +18,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/sftpserver"
 	"holdfast/cmd/holdfast/internal/sshbridge"
+	"holdfast/internal/sftpserver"
 )
 
 // pipeBytes is what a pipe holds. Reading that much at once saves system calls.

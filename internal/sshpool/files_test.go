@@ -8,7 +8,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/knownhosts"
 
-	"holdfast/cmd/holdfast/internal/sshpool/sshtest"
+	"holdfast/internal/sshpool/sshtest"
 )
 
 func TestConfigFiles(t *testing.T) {

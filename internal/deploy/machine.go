@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/cmd/holdfast/internal/sshpool"
+	"holdfast/internal/sshpool"
 	"holdfast/internal/textfile"
 )
 

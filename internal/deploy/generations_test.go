@@ -71,7 +71,7 @@ func TestSuccessorOffersTheSameOnAnotherPort(t *testing.T) {
 }
 
 func TestGenerationsUnitFollowsTheWorkers(t *testing.T) {
-	if shipped, _ := os.ReadFile("../../../../docs/deploy/holdfast-worker@.service"); string(shipped) != generationUnitFile {
+	if shipped, _ := os.ReadFile("../../docs/deploy/holdfast-worker@.service"); string(shipped) != generationUnitFile {
 		t.Error("the unit differs from the one in docs/deploy")
 	}
 	_, want, _ := strings.Cut(workerUnitFile, "Wants=")

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"holdfast/cmd/holdfast/internal/sshpool"
+	"holdfast/internal/sshpool"
 	"holdfast/internal/textfile"
 )
 

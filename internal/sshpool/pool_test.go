@@ -24,7 +24,7 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 
 	"holdfast/chaos/suite"
-	"holdfast/cmd/holdfast/internal/sshpool/sshtest"
+	"holdfast/internal/sshpool/sshtest"
 )
 
 func check(err error) {

@@ -49,7 +49,7 @@ func TestNoWorkerBesideAServerThatTakesTasks(t *testing.T) {
 }
 
 func TestWorkerUnitFollowsTheServers(t *testing.T) {
-	if shipped, _ := os.ReadFile("../../../../docs/deploy/holdfast-worker.service"); string(shipped) != workerUnitFile {
+	if shipped, _ := os.ReadFile("../../docs/deploy/holdfast-worker.service"); string(shipped) != workerUnitFile {
 		t.Error("the unit differs from the one in docs/deploy")
 	}
 	unit := (&machine{server: &machine{}}).unit()

@@ -72,7 +72,7 @@ esac`
 }
 
 func TestPackageDependsOnE2fsprogs(t *testing.T) {
-	control, err := os.ReadFile("../../../../.ci/debian/control")
+	control, err := os.ReadFile("../../.ci/debian/control")
 	if err != nil || !regexp.MustCompile(`(?m)^Depends:.*\be2fsprogs\b`).Match(control) {
 		t.Errorf("%s, %v", control, err)
 	}

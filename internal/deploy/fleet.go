@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/sshpool"
+	"holdfast/internal/sshpool"
 )
 
 // storesPins reports whether a cluster at a feature level can have pins. One of 0.1.0 is inspected before its upgrade.

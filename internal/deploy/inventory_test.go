@@ -60,7 +60,7 @@ func TestInvalidInventories(t *testing.T) {
 // The files are copies because a package cannot embed files outside its directory.
 func TestEmbeddedFilesMatchThePackagedOnes(t *testing.T) {
 	for name, embedded := range map[string]string{"holdfast.service": unitFile, "90-holdfast.conf": sysctlFile, "needrestart.conf": needrestartFile} {
-		if packaged, err := os.ReadFile("../../../../docs/deploy/" + name); err != nil || string(packaged) != embedded {
+		if packaged, err := os.ReadFile("../../docs/deploy/" + name); err != nil || string(packaged) != embedded {
 			t.Errorf("copy docs/deploy/%s into this directory (%v)", name, err)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 func TestFloorIsThePreviousRelease(t *testing.T) {
-	levels, err := exec.CommandContext(t.Context(), "../../../../.ci/baseline", "levels").Output()
+	levels, err := exec.CommandContext(t.Context(), "../../.ci/baseline", "levels").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
