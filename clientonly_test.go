@@ -22,7 +22,7 @@ func TestSmallClientImportsNoNode(t *testing.T) {
 		for _, name := range strings.Fields(string(out)) {
 			own, ours := strings.CutPrefix(name, module+"/")
 			top, _, _ := strings.Cut(own, "/")
-			ofNode := top != "client" && top != "internal" && top != "cmd" && !strings.HasPrefix(own, "sandbox/supervisor")
+			ofNode := top != "client" && top != "internal" && top != "cmd"
 			slowToStart := own == "internal/bucket" || own == "internal/imagebuild/dockerfile"
 			if ours && (ofNode || slowToStart) {
 				heavy = append(heavy, own)

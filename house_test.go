@@ -169,13 +169,12 @@ var cliParts = map[string][]string{
 	"manualcmd":    {"cli"},
 	"nodecmd":      {"cli", "clustercmd"},
 	"secretcmd":    {"cli", "clispec", "taskio"},
-	"slurmcmd":     {"cli", "clispec", "execcmd", "slurm", "taskio"},
+	"slurmcmd":     {"cli", "clispec", "execcmd", "taskio"},
 	"snakemakecmd": {"cli", "clispec", "engine", "taskio"},
 	"taskcmd":      {"cli", "clispec", "jobcmd", "taskio", "taskpipe"},
-	"workspacecmd": {"cli", "clispec", "clustercmd", "execcmd", "imagecmd", "slurm", "sshbridge", "taskio"},
+	"workspacecmd": {"cli", "clispec", "clustercmd", "execcmd", "imagecmd", "sshbridge", "taskio"},
 
 	// Libraries, which know nothing of flags or terminals.
-	"slurm":     {},
 	"sshbridge": {},
 	"taskpipe":  {},
 	"uiproxy":   {},

@@ -188,9 +188,6 @@ func TestOnlyTheDispatchImportsOtherProcesses(t *testing.T) {
 			if (pkg == "launcher" || pkg == "sudo") && name != "child.go" {
 				t.Errorf("%s imports %s, which runs in another process: move what they share into protocol or layout", name, pkg)
 			}
-			if pkg == "linux" && filepath.Dir(name) == "supervisor" {
-				t.Errorf("%s imports linux, whose own imports would delay the supervisor's start", name)
-			}
 		}
 	}
 }

@@ -6,5 +6,4 @@
 //   - Every descriptor that it opens or receives is close-on-exec.
 //   - A thread that changes its namespaces or credentials ends with its function, and is never the
 //     process's first: see OnThread.
-//   - Package supervisor does not import it, because package net would delay its start.
 package linux

@@ -7,11 +7,11 @@ import (
 	"golang.org/x/term"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/internal/slurm/translate"
 )
 
 // parentFile exists once this run of a job has submitted another.
-const parentFile = slurm.Dir + "/parent"
+const parentFile = translate.Dir + "/parent"
 
 func (in *invocation) recordSubmission() {
 	if in.self != nil && in.submitted {
@@ -45,7 +45,7 @@ func (in *invocation) hasUnfinishedChild(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	defer in.api.Close()
-	for record, err := range in.api.JobRecords(ctx, client.JobRecordFilter{Label: slurm.Label, Mine: true, Unfinished: true}) {
+	for record, err := range in.api.JobRecords(ctx, client.JobRecordFilter{Label: translate.Label, Mine: true, Unfinished: true}) {
 		if err != nil {
 			return false, err
 		}

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/slurm"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 const (
@@ -35,7 +35,7 @@ func (in *invocation) sacctmgr(ctx context.Context) error {
 	}
 	if strings.HasPrefix(strings.ToLower(in.words[1]), "cluster") {
 		in.header("Cluster")
-		fmt.Fprintln(in.Out, slurm.ClusterName)
+		fmt.Fprintln(in.Out, translate.ClusterName)
 		return nil
 	}
 	return in.listAccounts(ctx)
@@ -62,7 +62,7 @@ func (in *invocation) header(name string) {
 
 // showCluster serves scontrol ping, and show for config, node and partition.
 func (in *invocation) showCluster(ctx context.Context, topic string, words []string) error {
-	names, err := supervisor.Hostnames(strings.Join(words, ","))
+	names, err := stepd.Hostnames(strings.Join(words, ","))
 	if err != nil {
 		return err
 	}
@@ -74,16 +74,16 @@ func (in *invocation) showCluster(ctx context.Context, topic string, words []str
 	var entries [][]string
 	switch {
 	case topic == "ping" && err == nil:
-		fmt.Fprintf(in.Out, "Slurmctld(primary) at %s is UP\n", slurm.ClusterName)
+		fmt.Fprintf(in.Out, "Slurmctld(primary) at %s is UP\n", translate.ClusterName)
 	case topic == "ping":
-		fmt.Fprintf(in.Out, "Slurmctld(primary) at %s is DOWN\n", slurm.ClusterName)
+		fmt.Fprintf(in.Out, "Slurmctld(primary) at %s is DOWN\n", translate.ClusterName)
 	case err != nil:
 	case topic == "conf":
-		fmt.Fprintln(in.Out, strings.Join(slurm.DescribeConfig(cluster, followedVersion, recent), "\n"))
+		fmt.Fprintln(in.Out, strings.Join(translate.DescribeConfig(cluster, followedVersion, recent), "\n"))
 	case topic == "node":
-		entries, err = slurm.DescribeNodes(cluster, names)
+		entries, err = translate.DescribeNodes(cluster, names)
 	default:
-		entries, err = slurm.DescribePartitions(cluster, names)
+		entries, err = translate.DescribePartitions(cluster, names)
 	}
 	for _, lines := range entries {
 		for i := range lines {
@@ -97,7 +97,7 @@ func (in *invocation) showCluster(ctx context.Context, topic string, words []str
 func (in *invocation) showHostnames(list string) error {
 	ofJob, _ := in.Env("SLURM_JOB_NODELIST")
 	olderName, _ := in.Env("SLURM_NODELIST")
-	hosts, err := supervisor.Hostnames(cmp.Or(list, ofJob, olderName))
+	hosts, err := stepd.Hostnames(cmp.Or(list, ofJob, olderName))
 	if err == nil && len(hosts) == 0 {
 		return errNoHosts
 	}
@@ -115,14 +115,14 @@ func (in *invocation) showHostlist(list string, sorted bool) error {
 		}
 		list = strings.Join(strings.Fields(string(text)), ",")
 	}
-	hosts, err := supervisor.Hostnames(list)
+	hosts, err := stepd.Hostnames(list)
 	if err != nil || len(hosts) == 0 {
 		return cmp.Or[error](err, errNoHosts)
 	}
 	if sorted {
-		slurm.SortHosts(hosts)
+		translate.SortHosts(hosts)
 	}
-	fmt.Fprintln(in.Out, slurm.Hostlist(hosts))
+	fmt.Fprintln(in.Out, translate.Hostlist(hosts))
 	return nil
 }
 

@@ -7,11 +7,11 @@ import (
 	"strings"
 
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/internal/slurm/translate"
 )
 
 // confirmRows returns the rows that the user of scancel --interactive agrees to. It asks about all before any is cancelled.
-func (in *invocation) confirmRows(rows []slurm.Row) (chosen []slurm.Row, err error) {
+func (in *invocation) confirmRows(rows []translate.Row) (chosen []translate.Row, err error) {
 	for i := range rows {
 		confirmed, err := in.confirm(&rows[i], "job_id="+rows[i].ID())
 		if err != nil {
@@ -25,7 +25,7 @@ func (in *invocation) confirmRows(rows []slurm.Row) (chosen []slurm.Row, err err
 }
 
 // confirm asks in Slurm's words. Without --interactive, it agrees.
-func (in *invocation) confirm(row *slurm.Row, id string) (bool, error) {
+func (in *invocation) confirm(row *translate.Row, id string) (bool, error) {
 	o, asks := in.given.Last("interactive")
 	if !asks {
 		return true, nil
@@ -34,7 +34,7 @@ func (in *invocation) confirm(row *slurm.Row, id string) (bool, error) {
 		in.answers = bufio.NewScanner(in.In)
 	}
 	for {
-		fmt.Fprintf(in.Out, "Cancel %s name=%s partition=%s [y/n]? ", id, cli.Clean(row.Name()), cli.Clean(row.Job.Spec.Labels[slurm.Label]))
+		fmt.Fprintf(in.Out, "Cancel %s name=%s partition=%s [y/n]? ", id, cli.Clean(row.Name()), cli.Clean(row.Job.Spec.Labels[translate.Label]))
 		answered := in.answers.Scan()
 		if !answered {
 			fmt.Fprintln(in.Out)

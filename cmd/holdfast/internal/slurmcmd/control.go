@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/internal/slurm/translate"
 )
 
 const (
@@ -55,7 +55,7 @@ func (in *invocation) scancel(ctx context.Context) error {
 	if len(refs) == 0 && len(selects) == 0 && !in.given.Has("me") {
 		return errNoJob
 	}
-	signal, err := slurm.SignalName(cmp.Or(in.given.Value("signal"), "KILL"))
+	signal, err := translate.SignalName(cmp.Or(in.given.Value("signal"), "KILL"))
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (in *invocation) scancel(ctx context.Context) error {
 		return err
 	}
 	if slices.ContainsFunc(refs, namesStep) {
-		steps := slices.DeleteFunc(slices.Clone(refs), func(r slurm.Ref) bool { return !namesStep(r) })
+		steps := slices.DeleteFunc(slices.Clone(refs), func(r translate.Ref) bool { return !namesStep(r) })
 		refs = slices.DeleteFunc(refs, namesStep)
 		if err := in.signalSteps(ctx, steps, filter, signal); err != nil || len(refs) == 0 {
 			return err
@@ -84,7 +84,7 @@ func (in *invocation) scancel(ctx context.Context) error {
 	}
 	partial := len(filter.States)+len(filter.Nodes) > 0 || len(rows) < selected
 	isWhole := func(job int64) bool {
-		named := slices.ContainsFunc(refs, func(r slurm.Ref) bool { return r.Job == job && r.IsWholeJob() })
+		named := slices.ContainsFunc(refs, func(r translate.Ref) bool { return r.Job == job && r.IsWholeJob() })
 		return !partial && (named || len(refs) == 0)
 	}
 	var failures []error
@@ -96,7 +96,7 @@ func (in *invocation) scancel(ctx context.Context) error {
 }
 
 // byJob splits rows that are in the order of their jobs.
-func byJob(rows []slurm.Row) (groups [][]slurm.Row) {
+func byJob(rows []translate.Row) (groups [][]translate.Row) {
 	for i, row := range rows {
 		if i == 0 || row.Job.ID != rows[i-1].Job.ID {
 			groups = append(groups, nil)
@@ -107,20 +107,20 @@ func byJob(rows []slurm.Row) (groups [][]slurm.Row) {
 }
 
 // indexLists returns the indexes of some rows, in parts that each fit in a request.
-func indexLists(rows []slurm.Row) (lists []string) {
+func indexLists(rows []translate.Row) (lists []string) {
 	var indexes []int64
 	for _, row := range rows {
 		indexes = append(indexes, row.Indexes...)
 	}
 	slices.Sort(indexes)
 	for part := range slices.Chunk(indexes, indexesPerRequest) {
-		lists = append(lists, slurm.FormatIndexes(part))
+		lists = append(lists, translate.FormatIndexes(part))
 	}
 	return lists
 }
 
 // cancel takes rows of one job. With --signal KILL, they get no grace period.
-func (in *invocation) cancel(ctx context.Context, rows []slurm.Row, whole bool) error {
+func (in *invocation) cancel(ctx context.Context, rows []translate.Row, whole bool) error {
 	id := rows[0].Job.ID
 	if whole || !rows[0].IsArray() {
 		if _, err := in.api.CancelJob(ctx, id); err != nil && !client.IsConflict(err) {
@@ -140,7 +140,7 @@ func (in *invocation) cancel(ctx context.Context, rows []slurm.Row, whole bool) 
 	return err
 }
 
-func (in *invocation) signal(ctx context.Context, rows []slurm.Row, signal string) error {
+func (in *invocation) signal(ctx context.Context, rows []translate.Row, signal string) error {
 	target := "steps"
 	switch {
 	case in.given.Has("full"):
@@ -150,11 +150,11 @@ func (in *invocation) signal(ctx context.Context, rows []slurm.Row, signal strin
 	}
 	var failures []error
 	for _, row := range rows {
-		if row.State != slurm.Running {
+		if row.State != translate.Running {
 			in.warn("job %s does not run, and gets no signal", row.ID())
 			continue
 		}
-		result, err := in.api.Exec(ctx, row.Task.ID, client.ExecRequest{Command: slurm.SignalCommand(signal, target), Timeout: controlTimeout}, nil)
+		result, err := in.api.Exec(ctx, row.Task.ID, client.ExecRequest{Command: translate.SignalCommand(signal, target), Timeout: controlTimeout}, nil)
 		switch {
 		case err != nil:
 			failures = append(failures, fmt.Errorf("job %s: %w", row.ID(), err))
@@ -198,7 +198,7 @@ func (in *invocation) scontrol(ctx context.Context) error {
 		ids = words[2:]
 	}
 	ids = slices.DeleteFunc(slices.Clone(ids), func(word string) bool { return word == "" })
-	var act func(context.Context, slurm.Ref, []slurm.Row) error
+	var act func(context.Context, translate.Ref, []translate.Row) error
 	switch {
 	case verb == "show" && strings.HasPrefix(topic, "hostname"):
 		return in.showHostnames(strings.Join(ids, ","))
@@ -215,7 +215,7 @@ func (in *invocation) scontrol(ctx context.Context) error {
 	case verb == "show" && strings.HasPrefix(topic, "job"):
 		act = in.showJob
 	case verb == "hold" || verb == "uhold" || verb == "release":
-		act = func(ctx context.Context, ref slurm.Ref, rows []slurm.Row) error {
+		act = func(ctx context.Context, ref translate.Ref, rows []translate.Row) error {
 			return in.hold(ctx, ref, rows, verb)
 		}
 	case verb == "requeue":
@@ -257,7 +257,7 @@ func (in *invocation) scontrol(ctx context.Context) error {
 	return errors.Join(failures...)
 }
 
-func (in *invocation) showJob(ctx context.Context, _ slurm.Ref, rows []slurm.Row) error {
+func (in *invocation) showJob(ctx context.Context, _ translate.Ref, rows []translate.Row) error {
 	job, err := in.api.Job(ctx, rows[0].Job.ID)
 	if err == nil {
 		in.describe(rows, job.Steps[0].Reason)
@@ -266,13 +266,13 @@ func (in *invocation) showJob(ctx context.Context, _ slurm.Ref, rows []slurm.Row
 }
 
 // describe takes the job's reason, for the rows that have none of their own.
-func (in *invocation) describe(rows []slurm.Row, ofJob string) {
+func (in *invocation) describe(rows []translate.Row, ofJob string) {
 	for _, row := range rows {
 		why := ofJob
 		switch {
-		case row.State == slurm.Pending && why == "" && row.Job.QueuedFor != nil:
+		case row.State == translate.Pending && why == "" && row.Job.QueuedFor != nil:
 			why = row.Job.QueuedFor.Text
-		case row.State == slurm.Pending:
+		case row.State == translate.Pending:
 			why = cmp.Or(why, row.Job.Steps[0].Reason, row.WhyElementWaits())
 		case why == "" || row.IsArray() && row.Task.ID != "":
 			why = row.Task.Message
@@ -284,7 +284,7 @@ func (in *invocation) describe(rows []slurm.Row, ofJob string) {
 // slurmAdvice names sbatch's options in a task's message.
 var slurmAdvice = strings.NewReplacer("--memory (resources.memory_bytes)", "--mem", "--disk (disk_bytes)", "--tmp", "--timeout (timeouts.run)", "--time", "--pids (resources.pids)", "--cpus-per-task")
 
-func (in *invocation) hold(ctx context.Context, ref slurm.Ref, rows []slurm.Row, verb string) error {
+func (in *invocation) hold(ctx context.Context, ref translate.Ref, rows []translate.Row, verb string) error {
 	job := rows[0].Job
 	if !ref.IsWholeJob() {
 		return fmt.Errorf("an array is held and released as a whole: name job %d", rows[0].Number())
@@ -307,19 +307,19 @@ func (in *invocation) hold(ctx context.Context, ref slurm.Ref, rows []slurm.Row,
 }
 
 // requeue looks at the job again if one of its tasks ends meanwhile.
-func (in *invocation) requeue(ctx context.Context, ref slurm.Ref, rows []slurm.Row) error {
+func (in *invocation) requeue(ctx context.Context, ref translate.Ref, rows []translate.Row) error {
 	const tries = 5
 	if !rows[0].CanRequeue() {
 		return fmt.Errorf("job %d has --no-requeue, or is interactive", rows[0].Number())
 	}
 	for try := 1; ; try++ {
-		var running, ended []slurm.Row
+		var running, ended []translate.Row
 		for _, row := range rows {
 			switch row.State {
-			case slurm.Pending:
-			case slurm.Completing:
+			case translate.Pending:
+			case translate.Completing:
 				return fmt.Errorf("job %s is still stopping: try again when squeue no longer lists it", row.ID())
-			case slurm.Running:
+			case translate.Running:
 				running = append(running, row)
 			default:
 				ended = append(ended, row)
@@ -341,7 +341,7 @@ func (in *invocation) requeue(ctx context.Context, ref slurm.Ref, rows []slurm.R
 	}
 }
 
-func (in *invocation) requeueRunning(ctx context.Context, rows []slurm.Row) error {
+func (in *invocation) requeueRunning(ctx context.Context, rows []translate.Row) error {
 	if len(rows) == 0 {
 		return nil
 	}
@@ -358,7 +358,7 @@ func (in *invocation) requeueRunning(ctx context.Context, rows []slurm.Row) erro
 	}
 	// This serves jobs that 0.11.0 submitted, and custom roles or scopes that lack the action above.
 	for _, row := range rows {
-		result, err := in.api.Exec(ctx, row.Task.ID, client.ExecRequest{Command: slurm.RequeueCommand, Timeout: controlTimeout}, nil)
+		result, err := in.api.Exec(ctx, row.Task.ID, client.ExecRequest{Command: translate.RequeueCommand, Timeout: controlTimeout}, nil)
 		if err != nil {
 			return fmt.Errorf("job %s: %w", row.ID(), err)
 		}
@@ -369,7 +369,7 @@ func (in *invocation) requeueRunning(ctx context.Context, rows []slurm.Row) erro
 	return nil
 }
 
-func (in *invocation) requeueEnded(ctx context.Context, ref slurm.Ref, ended []slurm.Row) error {
+func (in *invocation) requeueEnded(ctx context.Context, ref translate.Ref, ended []translate.Row) error {
 	if len(ended) == 0 {
 		return nil
 	}

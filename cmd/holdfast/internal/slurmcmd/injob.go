@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/slurm"
 	"holdfast/internal/poll"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 const (
@@ -85,7 +85,7 @@ func (in *invocation) judgeInJob(ctx context.Context, err error) error {
 		err = errNoSocket
 	}
 	if fails {
-		supervisor.FailJob(fmt.Sprintf("%s: error: %v", in.name(), err))
+		stepd.FailJob(fmt.Sprintf("%s: error: %v", in.name(), err))
 	}
 	return err
 }
@@ -96,14 +96,14 @@ func (in *invocation) failsJob(err error, socket bool, mayAwaitChild func() bool
 	case "squeue", "sacct":
 		// A loop that waits for a child would take the missing list for its end. Scripts that only log a list rely on going on.
 		refs, _ := in.refs(in.words) // an invalid list names no job
-		_, onlyItself := slurm.OwnRows(in.self, refs)
+		_, onlyItself := translate.OwnRows(in.self, refs)
 		hidesJobs := !onlyItself && !errors.Is(err, errUnknownJob)
 		return socket && hidesJobs && mayAwaitChild()
 	case "show", "ping", "sinfo", "sacctmgr", "sshare":
 		return false
 	case "update":
 		// A job that cannot change its own limit lacks no work, and the limit ends it visibly.
-		return !in.updatesOnlyItself() && (isRefusal(err) || errors.Is(err, slurm.ErrUnsupportedUpdate))
+		return !in.updatesOnlyItself() && (isRefusal(err) || errors.Is(err, translate.ErrUnsupportedUpdate))
 	case "sbatch":
 		if !in.submitted && !in.given.Has("test-only") && cannotSubmit(err) {
 			return true
@@ -119,10 +119,10 @@ func cannotSubmit(err error) bool {
 }
 
 // listedRows is rows for squeue and sacct, with which a job can always list itself.
-func (in *invocation) listedRows(ctx context.Context, refs []slurm.Ref, f client.JobRecordFilter) ([]slurm.Row, error) {
+func (in *invocation) listedRows(ctx context.Context, refs []translate.Ref, f client.JobRecordFilter) ([]translate.Row, error) {
 	rows, err := in.rows(ctx, refs, f, in.given.Has("array"))
 	if in.self != nil && isRefusal(err) {
-		if own, ok := slurm.OwnRows(in.self, refs); ok {
+		if own, ok := translate.OwnRows(in.self, refs); ok {
 			return own, nil
 		}
 	}
@@ -130,13 +130,13 @@ func (in *invocation) listedRows(ctx context.Context, refs []slurm.Ref, f client
 }
 
 // showSelf prints the job that scontrol runs in, if ref names it. That needs no server.
-func (in *invocation) showSelf(ref slurm.Ref) (shown bool) {
+func (in *invocation) showSelf(ref translate.Ref) (shown bool) {
 	if in.self == nil {
 		return false
 	}
-	own, named := slurm.OwnRows(in.self, []slurm.Ref{ref})
+	own, named := translate.OwnRows(in.self, []translate.Ref{ref})
 	if named {
-		in.printEntry(slurm.DescribeSelf(in.self, own[0]))
+		in.printEntry(translate.DescribeSelf(in.self, own[0]))
 	}
 	return named
 }

@@ -6,12 +6,12 @@ import (
 	"testing"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/slurm"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 func TestWhichErrorsFailTheJob(t *testing.T) {
-	self := &supervisor.Self{Variables: map[string]string{"HOLDFAST_JOB_ID": "j7", "HOLDFAST_TASK_ID": "t9"}}
+	self := &stepd.Self{Variables: map[string]string{"HOLDFAST_JOB_ID": "j7", "HOLDFAST_TASK_ID": "t9"}}
 	answer := func(code string) error {
 		return &client.CallError{Err: &client.Problem{Type: client.ProblemPrefix + code}}
 	}
@@ -29,9 +29,9 @@ func TestWhichErrorsFailTheJob(t *testing.T) {
 		{command: sbatch(), err: closed, fails: true},
 		{command: sbatch(), args: "--wait", err: errors.New("the child has failed"), submitted: true},
 		{command: scontrol(), args: "update JobId=7 TimeLimit=5", err: closed},
-		{command: scontrol(), args: "update NumCPUs=2 JobId=1000000009", err: slurm.ErrUnsupportedUpdate},
+		{command: scontrol(), args: "update NumCPUs=2 JobId=1000000009", err: translate.ErrUnsupportedUpdate},
 		{command: scontrol(), args: "update JobId=8 TimeLimit=5", err: closed, fails: true},
-		{command: scontrol(), args: "update JobId=8 NumCPUs=2", err: slurm.ErrUnsupportedUpdate, fails: true},
+		{command: scontrol(), args: "update JobId=8 NumCPUs=2", err: translate.ErrUnsupportedUpdate, fails: true},
 		{command: scontrol(), args: "update JobId=8 Nice=1", err: errFinished},
 		{command: squeue(), args: "-j 8", err: closed},
 		{command: squeue(), args: "-j 8", err: closed, parent: true},
@@ -49,7 +49,7 @@ func TestWhichErrorsFailTheJob(t *testing.T) {
 		{command: sacct(), args: "-n -j 7", err: closed, parent: true},
 		{command: sacct(), args: "-n -j 7,8", err: closed, parent: true},
 	} {
-		given, words, err := slurm.NewParser(c.command.options).Parse(strings.Fields(c.args), c.command.mixed)
+		given, words, err := translate.NewParser(c.command.options).Parse(strings.Fields(c.args), c.command.mixed)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,8 +10,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/slurm"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 // allocationVariable is set in the shell of salloc, to its job's ID and task, as in 12:t40.
@@ -39,11 +39,11 @@ func (in *invocation) jobToJoin() (id, task string, err error) {
 
 // join runs a step in a job that is already running.
 func (in *invocation) join(ctx context.Context, id, task string) error {
-	ref, err := slurm.ParseRef(id)
+	ref, err := translate.ParseRef(id)
 	if err != nil {
 		return err
 	}
-	caller := &slurm.Caller{Options: in.given, Command: in.words, Environ: os.Environ(), Umask: in.umask(), Limits: supervisor.InheritedLimits()}
+	caller := &translate.Caller{Options: in.given, Command: in.words, Environ: os.Environ(), Umask: in.umask(), Limits: stepd.InheritedLimits()}
 	if caller.Dir, err = resolveDir("."); err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (in *invocation) join(ctx context.Context, id, task string) error {
 		return err
 	}
 	var req client.ExecRequest
-	if req.Command, req.Env, err = supervisor.JoinCommand(step); err != nil {
+	if req.Command, req.Env, err = stepd.JoinCommand(step); err != nil {
 		return err
 	}
 	if err := in.connect(); err != nil {
@@ -80,17 +80,17 @@ func (in *invocation) join(ctx context.Context, id, task string) error {
 
 // endedWithJob reports whether the run that a step had joined has ended with it.
 // A step is lost with its job's sandbox, a moment before the servers learn of that.
-func (in *invocation) endedWithJob(ctx context.Context, joined *slurm.Row, result *client.ExecResult) (ended bool) {
+func (in *invocation) endedWithJob(ctx context.Context, joined *translate.Row, result *client.ExecResult) (ended bool) {
 	if result.Reason == "exit" && result.ExitCode <= cli.ExitSignal {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()
-	stillRuns := func(r slurm.Row) bool {
-		return r.State == slurm.Running && r.Task.ID == joined.Task.ID && r.Task.Attempt == joined.Task.Attempt
+	stillRuns := func(r translate.Row) bool {
+		return r.State == translate.Running && r.Task.ID == joined.Task.ID && r.Task.Attempt == joined.Task.Attempt
 	}
 	_ = startPace.Until(ctx, func() error { // without a verdict, the step's own message stands
-		rows, err := in.rowsOf(ctx, slurm.Ref{Job: joined.Number()})
+		rows, err := in.rowsOf(ctx, translate.Ref{Job: joined.Number()})
 		ended = err == nil && !slices.ContainsFunc(rows, stillRuns)
 		if !ended && result.Reason == "lost" {
 			return errors.New("it may be ending")
@@ -103,16 +103,16 @@ func (in *invocation) endedWithJob(ctx context.Context, joined *slurm.Row, resul
 const errExpired slurmError = "has expired"
 
 // rowToJoin returns the one running job or element that ref names.
-func (in *invocation) rowToJoin(ctx context.Context, ref slurm.Ref) (*slurm.Row, error) {
+func (in *invocation) rowToJoin(ctx context.Context, ref translate.Ref) (*translate.Row, error) {
 	rows, err := in.rowsOf(ctx, ref)
 	if err != nil {
 		return nil, err
 	}
 	job := rows[0].Job
-	waits := slices.ContainsFunc(rows, func(r slurm.Row) bool { return r.State == slurm.Pending })
-	rows = slices.DeleteFunc(rows, func(r slurm.Row) bool { return r.State != slurm.Running })
+	waits := slices.ContainsFunc(rows, func(r translate.Row) bool { return r.State == translate.Pending })
+	rows = slices.DeleteFunc(rows, func(r translate.Row) bool { return r.State != translate.Running })
 	namesLast := job.LastIndex != nil && ref.IsWholeJob() // as in Slurm, and in squeue's %A
-	last := slices.IndexFunc(rows, func(r slurm.Row) bool { return r.HasArrayID() })
+	last := slices.IndexFunc(rows, func(r translate.Row) bool { return r.HasArrayID() })
 	switch {
 	case !job.Mine:
 		return nil, fmt.Errorf("%s: only its owner can start a step in job %d", "Access/permission denied", ref.Job)

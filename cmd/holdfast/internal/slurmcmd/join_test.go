@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/internal/slurm/translate"
 )
 
 // arrayServer has job 7, whose elements 1 to 3 are the tasks t1 to t3.
@@ -62,7 +62,7 @@ func TestWhichElementIsJoined(t *testing.T) {
 		{"1000000001", "running running running", "t1"},
 		{"7_[1-2]", "running running running", "2 running elements"},
 	} {
-		ref, err := slurm.ParseRef(c.id)
+		ref, err := translate.ParseRef(c.id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -93,7 +93,7 @@ func TestStepThatEndsWithItsJobBlamesNoServer(t *testing.T) {
 	} {
 		server := &arrayServer{states: append([]string{"running queued"}, c.later...)}
 		in := server.invocation(t)
-		joined, err := in.rowToJoin(t.Context(), slurm.Ref{Job: 7, Indexes: []int64{1}})
+		joined, err := in.rowToJoin(t.Context(), translate.Ref{Job: 7, Indexes: []int64{1}})
 		if err != nil {
 			t.Fatal(err)
 		}

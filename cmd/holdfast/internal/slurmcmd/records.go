@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/slurm"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 // idsPerRequest is the API's limit.
@@ -19,7 +19,7 @@ const idsPerRequest = 200
 
 // records never returns a part of the list, which would look like jobs that have ended.
 func (in *invocation) records(ctx context.Context, f client.JobRecordFilter) (records []client.JobRecord, err error) {
-	f.Label = slurm.Label
+	f.Label = translate.Label
 	for record, err := range in.api.JobRecords(ctx, f) {
 		if err != nil {
 			return nil, err
@@ -30,7 +30,7 @@ func (in *invocation) records(ctx context.Context, f client.JobRecordFilter) (re
 }
 
 // resolve turns the SLURM_JOB_ID of an element into its array and index. It leaves an unknown one as it is.
-func (in *invocation) resolve(ctx context.Context, ref slurm.Ref) (slurm.Ref, error) {
+func (in *invocation) resolve(ctx context.Context, ref translate.Ref) (translate.Ref, error) {
 	if ref.TaskID() == "" {
 		return ref, nil
 	}
@@ -41,17 +41,17 @@ func (in *invocation) resolve(ctx context.Context, ref slurm.Ref) (slurm.Ref, er
 	case err != nil || task.ArrayIndex == nil:
 		return ref, err
 	}
-	return slurm.Ref{Job: slurm.Number(task.Job), Indexes: []int64{*task.ArrayIndex}, Step: ref.Step}, nil
+	return translate.Ref{Job: translate.Number(task.Job), Indexes: []int64{*task.ArrayIndex}, Step: ref.Step}, nil
 }
 
 // rows returns the rows of some jobs or, without refs, of all that pass the filter.
-func (in *invocation) rows(ctx context.Context, refs []slurm.Ref, f client.JobRecordFilter, expand bool) (rows []slurm.Row, err error) {
+func (in *invocation) rows(ctx context.Context, refs []translate.Ref, f client.JobRecordFilter, expand bool) (rows []translate.Row, err error) {
 	if len(refs) == 0 {
 		records, err := in.records(ctx, f)
 		if err != nil {
 			return nil, err
 		}
-		return slurm.Rows(records, nil, expand, time.Now())
+		return translate.Rows(records, nil, expand, time.Now())
 	}
 	refs = slices.Clone(refs)
 	for i := range refs {
@@ -59,7 +59,7 @@ func (in *invocation) rows(ctx context.Context, refs []slurm.Ref, f client.JobRe
 			return nil, err
 		}
 	}
-	slices.SortFunc(refs, func(a, b slurm.Ref) int { return cmp.Compare(b.Job, a.Job) })
+	slices.SortFunc(refs, func(a, b translate.Ref) int { return cmp.Compare(b.Job, a.Job) })
 	var ids []string
 	for _, ref := range refs {
 		ids = append(ids, ref.JobID())
@@ -72,12 +72,12 @@ func (in *invocation) rows(ctx context.Context, refs []slurm.Ref, f client.JobRe
 		}
 		records = append(records, some...)
 	}
-	return slurm.Rows(records, slurm.Select(refs), expand, time.Now())
+	return translate.Rows(records, translate.Select(refs), expand, time.Now())
 }
 
 // rowsOf is rows for one job, which must exist.
-func (in *invocation) rowsOf(ctx context.Context, ref slurm.Ref) ([]slurm.Row, error) {
-	rows, err := in.rows(ctx, []slurm.Ref{ref}, client.JobRecordFilter{}, false)
+func (in *invocation) rowsOf(ctx context.Context, ref translate.Ref) ([]translate.Row, error) {
+	rows, err := in.rows(ctx, []translate.Ref{ref}, client.JobRecordFilter{}, false)
 	if err == nil && len(rows) == 0 {
 		err = fmt.Errorf("%w: %d", errUnknownJob, ref.Job)
 	}
@@ -85,8 +85,8 @@ func (in *invocation) rowsOf(ctx context.Context, ref slurm.Ref) ([]slurm.Row, e
 }
 
 // filter reads the options that select rows. The commands differ in two of their names.
-func (in *invocation) filter(states, accounts string) (f slurm.Filter, err error) {
-	f = slurm.Filter{Users: in.given.List("user"), Partitions: in.given.List("partition"), Accounts: in.given.List(accounts), QOS: in.given.List("qos")}
+func (in *invocation) filter(states, accounts string) (f translate.Filter, err error) {
+	f = translate.Filter{Users: in.given.List("user"), Partitions: in.given.List("partition"), Accounts: in.given.List(accounts), QOS: in.given.List("qos")}
 	if in.given.Has("name") {
 		f.Names = append(in.given.List("name"), in.given.Value("name")) // a name may hold a space
 	}
@@ -97,22 +97,22 @@ func (in *invocation) filter(states, accounts string) (f slurm.Filter, err error
 			f.Self = []string{self.Username, self.Uid}
 		}
 	}
-	if f.Nodes, err = supervisor.Hostnames(in.given.Value("nodelist")); err != nil {
+	if f.Nodes, err = stepd.Hostnames(in.given.Value("nodelist")); err != nil {
 		return f, err
 	}
-	f.States, err = slurm.ParseStates(in.given.List(states))
+	f.States, err = translate.ParseStates(in.given.List(states))
 	return f, err
 }
 
 // refs reads the values of --jobs, and further words.
-func (in *invocation) refs(words []string) ([]slurm.Ref, error) {
+func (in *invocation) refs(words []string) ([]translate.Ref, error) {
 	words = slices.Clone(words)
 	for _, o := range in.given {
 		if o.Name == "jobs" {
 			words = append(words, o.Value)
 		}
 	}
-	refs, err := slurm.ParseRefs(words)
+	refs, err := translate.ParseRefs(words)
 	if err == nil && len(refs) == 0 && len(words) > 0 {
 		err = errors.New("the list of job IDs is empty") // rather than take it for all jobs
 	}

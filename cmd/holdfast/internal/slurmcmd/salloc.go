@@ -19,8 +19,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/slurm"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 // verdictTimeout bounds how long salloc and srun wait to learn how a job has ended.
@@ -38,7 +38,7 @@ It takes these options of sbatch, and SALLOC_ variables in place of SBATCH_ ones
   -n, --ntasks N            also -N, -c, --exclusive, --mem, --tmp, --gres and --gpus
   -J, --job-name NAME       also -d, -b, -D, --nice and --signal`,
 		example: "  holdfast slurm salloc --time 1:00:00 --gpus 1\n  holdfast slurm salloc -n 4 srun hostname",
-		options: slurm.SallocOptions, attempts: writeAttempts, run: (*invocation).salloc,
+		options: translate.SallocOptions, attempts: writeAttempts, run: (*invocation).salloc,
 	}
 }
 
@@ -46,8 +46,8 @@ func (in *invocation) salloc(ctx context.Context) (err error) {
 	if in.self != nil {
 		return errors.New("salloc is not available inside a job: use srun or sbatch")
 	}
-	s := &slurm.Submission{Interactive: true, Allocation: true}
-	if s.Options, err = slurm.AllocationOptions(in.given, in.Env); err != nil {
+	s := &translate.Submission{Interactive: true, Allocation: true}
+	if s.Options, err = translate.AllocationOptions(in.given, in.Env); err != nil {
 		return err
 	}
 	spec, warnings, err := in.plan(ctx, s)
@@ -71,7 +71,7 @@ func (in *invocation) salloc(ctx context.Context) (err error) {
 		in.abandon(ctx, job.ID)
 		return err
 	}
-	in.tell("Granted job allocation %d", slurm.Number(job.ID))
+	in.tell("Granted job allocation %d", translate.Number(job.ID))
 	shell.Env = slices.Concat(os.Environ(), in.connectionEnviron(), held.environ)
 	code, err := in.runShell(context.WithoutCancel(ctx), shell, held)
 	return cmp.Or(err, cli.Silently(code))
@@ -131,7 +131,7 @@ func (in *invocation) connectionEnviron() (environ []string) {
 	return environ
 }
 
-// allocation is a job that runs as long as its supervisor.AllocationCommand does.
+// allocation is a job that runs as long as its stepd.AllocationCommand does.
 type allocation struct {
 	job     string
 	environ []string
@@ -160,7 +160,7 @@ func (in *invocation) holdJob(ctx context.Context, job string) (*allocation, err
 		defer output.Close()
 		var complaint strings.Builder
 		streams := &client.ExecStreams{Stdin: input, Stdout: output, Stderr: &complaint}
-		result, err := in.api.ExecResumable(context.WithoutCancel(ctx), task, client.ExecRequest{Command: supervisor.AllocationCommand}, streams, in.tellReconnect)
+		result, err := in.api.ExecResumable(context.WithoutCancel(ctx), task, client.ExecRequest{Command: stepd.AllocationCommand}, streams, in.tellReconnect)
 		if err != nil {
 			held.why, held.cutOff = err.Error(), isCutOff(err)
 			return
@@ -176,11 +176,11 @@ func (in *invocation) holdJob(ctx context.Context, job string) (*allocation, err
 	if err != nil {
 		lines.Close()
 		<-held.ended
-		return nil, fmt.Errorf("job %d has ended as it started: %s", slurm.Number(job), cmp.Or(held.why, "see scontrol show job"))
+		return nil, fmt.Errorf("job %d has ended as it started: %s", translate.Number(job), cmp.Or(held.why, "see scontrol show job"))
 	}
-	held.environ = append(held.environ, fmt.Sprintf("%s=%d:%s", allocationVariable, slurm.Number(job), task))
+	held.environ = append(held.environ, fmt.Sprintf("%s=%d:%s", allocationVariable, translate.Number(job), task))
 	go func() {
-		for range time.Tick(supervisor.AllocationHeartbeat) {
+		for range time.Tick(stepd.AllocationHeartbeat) {
 			if _, err := fmt.Fprintln(lines); err != nil {
 				return
 			}
@@ -236,7 +236,7 @@ func exitCodeOf(state *os.ProcessState) int {
 
 // release ends the job with an exit code, or else cancels it. It waits for a server to come back, until a signal arrives.
 func (in *invocation) release(ctx context.Context, held *allocation, code int, signals <-chan os.Signal) {
-	in.tell("Relinquishing job allocation %d", slurm.Number(held.job))
+	in.tell("Relinquishing job allocation %d", translate.Number(held.job))
 	go fmt.Fprintln(held.input, code) // it blocks while the connection does
 	select {
 	case <-held.ended:
@@ -251,14 +251,14 @@ func (in *invocation) release(ctx context.Context, held *allocation, code int, s
 
 // reportRevoked follows the end of a job whose shell still runs.
 func (in *invocation) reportRevoked(ctx context.Context, held *allocation) {
-	id, why := slurm.Number(held.job), held.why
+	id, why := translate.Number(held.job), held.why
 	if held.cutOff {
 		why = "Its connection was lost: use sbatch for work that must outlast any outage"
 	}
 	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()
 	if _, err := in.api.WaitJob(ctx, held.job, nil); err == nil {
-		if rows, err := in.rowsOf(ctx, slurm.Ref{Job: id}); err == nil && rows[0].State != slurm.Failed {
+		if rows, err := in.rowsOf(ctx, translate.Ref{Job: id}); err == nil && rows[0].State != translate.Failed {
 			why = "It has ended as " + rows[0].State
 		}
 	}

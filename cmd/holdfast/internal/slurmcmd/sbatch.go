@@ -16,9 +16,9 @@ import (
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
-	"holdfast/cmd/holdfast/internal/slurm"
 	"holdfast/cmd/holdfast/internal/taskio"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 const loginTimeout = 20 * time.Second
@@ -53,7 +53,7 @@ the result, and otherwise gives a warning.
   -W, --wait                exit with the job's code
       --parsable            print only the ID`,
 		example: "  holdfast slurm sbatch job.sh\n  holdfast slurm sbatch --array 1-10 --mem 4G --wrap 'python3 fit.py $SLURM_ARRAY_TASK_ID'",
-		options: slurm.SbatchOptions, attempts: writeAttempts, run: (*invocation).sbatch,
+		options: translate.SbatchOptions, attempts: writeAttempts, run: (*invocation).sbatch,
 	}
 }
 
@@ -62,8 +62,8 @@ func (in *invocation) sbatch(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s := &slurm.Submission{Script: script, Arguments: in.words[min(1, len(in.words)):]}
-	s.Options = slices.Concat(slurm.Options{{Name: "job-name", Value: name}}, script.Options, slurm.SbatchVariables(in.Env), in.given)
+	s := &translate.Submission{Script: script, Arguments: in.words[min(1, len(in.words)):]}
+	s.Options = slices.Concat(translate.Options{{Name: "job-name", Value: name}}, script.Options, translate.SbatchVariables(in.Env), in.given)
 	spec, warnings, err := in.plan(ctx, s)
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func (in *invocation) sbatch(ctx context.Context) error {
 	if s.Options.Has("test-only") {
 		in.warnAll(s, warnings)
 		step := spec.Steps[0]
-		fmt.Fprintf(in.Err, "sbatch: Job would use %d processors in partition %s\n", step.Resources.CPUMillis/1000*max(1, step.Gang), step.Labels[slurm.Label])
+		fmt.Fprintf(in.Err, "sbatch: Job would use %d processors in partition %s\n", step.Resources.CPUMillis/1000*max(1, step.Gang), step.Labels[translate.Label])
 		return nil
 	}
 	job, err := in.api.SubmitJob(ctx, *spec)
@@ -83,13 +83,13 @@ func (in *invocation) sbatch(ctx context.Context) error {
 	warnings = append(warnings, serverWarnings(job)...)
 	switch {
 	case s.Options.Has("parsable"):
-		fmt.Fprintln(in.Out, slurm.Number(job.ID))
+		fmt.Fprintln(in.Out, translate.Number(job.ID))
 	case s.Options.Has("quiet"):
 	case len(warnings) > 0 && sharesPipe(os.Stdout, os.Stderr):
 		// batchtools splits all the output at spaces, so one must follow the ID. Slurm has this form too.
-		fmt.Fprintln(in.Out, "Submitted batch job", slurm.Number(job.ID), "on cluster", slurm.ClusterName)
+		fmt.Fprintln(in.Out, "Submitted batch job", translate.Number(job.ID), "on cluster", translate.ClusterName)
 	default:
-		fmt.Fprintln(in.Out, "Submitted batch job", slurm.Number(job.ID))
+		fmt.Fprintln(in.Out, "Submitted batch job", translate.Number(job.ID))
 	}
 	in.warnAll(s, warnings)
 	if s.Options.Has("wait") {
@@ -106,7 +106,7 @@ func serverWarnings(job *client.Job) (warnings []string) {
 	return warnings
 }
 
-func (in *invocation) warnAll(s *slurm.Submission, warnings []string) {
+func (in *invocation) warnAll(s *translate.Submission, warnings []string) {
 	if !s.Options.Has("quiet") {
 		for _, notice := range s.Notices() {
 			in.notice("%s", notice)
@@ -121,7 +121,7 @@ func (in *invocation) warnAll(s *slurm.Submission, warnings []string) {
 }
 
 // plan connects, completes a submission with what this machine and the cluster know, and returns its job.
-func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *client.JobSpec, warnings []string, err error) {
+func (in *invocation) plan(ctx context.Context, s *translate.Submission) (spec *client.JobSpec, warnings []string, err error) {
 	if s.Dir, err = in.hostDir("."); err != nil {
 		return nil, nil, err
 	}
@@ -130,7 +130,7 @@ func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *clie
 	}
 	s.Host, _ = os.Hostname() // only for SLURM_SUBMIT_HOST
 	s.Home, _ = in.Env("HOME")
-	s.UID, s.GID, s.Limits = os.Getuid(), os.Getegid(), supervisor.InheritedLimits()
+	s.UID, s.GID, s.Limits = os.Getuid(), os.Getegid(), stepd.InheritedLimits()
 	s.Umask, s.Environ, s.Resolve = in.umask(), os.Environ(), in.hostDir
 	if in.self != nil {
 		s.Environ, s.ParentEnviron = in.self.Environ, os.Environ()
@@ -140,7 +140,7 @@ func (in *invocation) plan(ctx context.Context, s *slurm.Submission) (spec *clie
 		environ, loginErr = in.loginEnviron(ctx)
 		return environ
 	}
-	s.Element = func(ref slurm.Ref) (slurm.Ref, error) { return in.resolve(ctx, ref) }
+	s.Element = func(ref translate.Ref) (translate.Ref, error) { return in.resolve(ctx, ref) }
 	if err := in.connect(); err != nil {
 		return nil, nil, err
 	}
@@ -219,18 +219,18 @@ func (in *invocation) loginEnviron(ctx context.Context) ([]string, error) {
 
 // awaitEnd exits with the highest code of a job's elements, or with 1 if one did not complete otherwise.
 func (in *invocation) awaitEnd(ctx context.Context, id string) error {
-	rows, err := taskio.Persist(ctx, in.App, id, func() ([]slurm.Row, error) {
+	rows, err := taskio.Persist(ctx, in.App, id, func() ([]translate.Row, error) {
 		if err := in.waitJob(ctx, id); err != nil {
 			return nil, err
 		}
-		return in.rowsOf(ctx, slurm.Ref{Job: slurm.Number(id)})
+		return in.rowsOf(ctx, translate.Ref{Job: translate.Number(id)})
 	})
 	if err != nil {
 		return err
 	}
 	worst, hasNoLog := 0, false
 	for _, row := range rows {
-		if code, _ := row.ExitCode(); row.State != slurm.Completed {
+		if code, _ := row.ExitCode(); row.State != translate.Completed {
 			worst = max(worst, code, 1)
 		}
 		hasNoLog = hasNoLog || row.Task.ID == "" || row.FailedToStart()

@@ -8,20 +8,20 @@ import (
 	"path/filepath"
 	"strings"
 
-	"holdfast/cmd/holdfast/internal/slurm"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 // maxScriptBytes is Slurm's limit. What must fit in a job is the compressed script.
 const maxScriptBytes = 4 << 20
 
 // readScript returns the script of a call of sbatch, and the default name of its job.
-func (in *invocation) readScript() (script *slurm.Script, jobName string, err error) {
+func (in *invocation) readScript() (script *translate.Script, jobName string, err error) {
 	switch {
 	case in.given.Has("wrap") && len(in.words) > 0:
 		return nil, "", errors.New("--wrap takes the whole command as one word, and no script or arguments")
 	case in.given.Has("wrap"):
-		script, err := slurm.ReadScript("--wrap", supervisor.WrapPrefix+in.given.Value("wrap")+"\n")
+		script, err := translate.ReadScript("--wrap", stepd.WrapPrefix+in.given.Value("wrap")+"\n")
 		if err != nil {
 			return nil, "", err
 		}
@@ -54,7 +54,7 @@ func findScript(name, chdir, search string) string {
 	return name
 }
 
-func readScriptFile(file string) (*slurm.Script, error) {
+func readScriptFile(file string) (*translate.Script, error) {
 	opened, err := os.Open(file)
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func readScriptFile(file string) (*slurm.Script, error) {
 	return script, err
 }
 
-func readScriptFrom(name string, r io.Reader) (*slurm.Script, error) {
+func readScriptFrom(name string, r io.Reader) (*translate.Script, error) {
 	text, err := io.ReadAll(io.LimitReader(r, maxScriptBytes+1))
 	if err != nil {
 		return nil, err
@@ -76,5 +76,5 @@ func readScriptFrom(name string, r io.Reader) (*slurm.Script, error) {
 	if len(text) > maxScriptBytes {
 		return nil, fmt.Errorf("%s has more than %d MiB", name, maxScriptBytes>>20)
 	}
-	return slurm.ReadScript(name, string(text))
+	return translate.ReadScript(name, string(text))
 }

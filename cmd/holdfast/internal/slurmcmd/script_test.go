@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/internal/slurm/translate"
 )
 
 // called returns an invocation with some variables.
@@ -19,7 +19,7 @@ func called(t *testing.T, c command, args string, env map[string]string) *invoca
 		return value, isSet
 	}
 	var err error
-	if in.given, in.words, err = slurm.NewParser(c.options).Parse(strings.Fields(args), c.mixed); err != nil {
+	if in.given, in.words, err = translate.NewParser(c.options).Parse(strings.Fields(args), c.mixed); err != nil {
 		t.Fatal(err)
 	}
 	return in

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/internal/slurm/translate"
 )
 
 // recent is how long squeue can show a job that has ended, as with Slurm's default MinJobAge.
@@ -30,7 +30,7 @@ as SQUEUE_STATES give the defaults of their options.
   -S, --sort FIELDS     letters of the format, as in -M,i
   -h, --noheader`,
 		example: "  holdfast slurm squeue --me\n  holdfast slurm squeue -h -j 12 -o %T",
-		options: slurm.SqueueOptions, mixed: true, attempts: readAttempts, run: (*invocation).squeue,
+		options: translate.SqueueOptions, mixed: true, attempts: readAttempts, run: (*invocation).squeue,
 	}
 }
 
@@ -47,7 +47,7 @@ func (in *invocation) squeue(ctx context.Context) error {
 	if err := in.connect(); err != nil {
 		return err
 	}
-	unfinished := []string{slurm.Pending, slurm.Running, slurm.Completing}
+	unfinished := []string{translate.Pending, translate.Running, translate.Completing}
 	if len(filter.States) == 0 {
 		filter.States = unfinished
 	}
@@ -65,14 +65,14 @@ func (in *invocation) squeue(ctx context.Context) error {
 			return err
 		}
 	}
-	rows = filter.Apply(slurm.Between(rows, query.Since, time.Time{}))
+	rows = filter.Apply(translate.Between(rows, query.Since, time.Time{}))
 	if in.given.Value("licenses") != "" {
 		rows = nil // no job has any
 	}
 	if in.given.Has("steps") {
-		return slurm.WriteStepQueue(in.Out, in.given, in.runningSteps(rows))
+		return translate.WriteStepQueue(in.Out, in.given, in.runningSteps(rows))
 	}
-	return slurm.WriteQueue(in.Out, in.given, rows)
+	return translate.WriteQueue(in.Out, in.given, rows)
 }
 
 func sacct() command {
@@ -89,13 +89,13 @@ func sacct() command {
   -P, --parsable2         separate with |; also -p, --delimiter and --units
   -n, --noheader`,
 		example: "  holdfast slurm sacct -j 12 -o JobID,State,Elapsed,MaxRSS",
-		options: slurm.SacctOptions, mixed: true, attempts: readAttempts, run: (*invocation).sacct,
+		options: translate.SacctOptions, mixed: true, attempts: readAttempts, run: (*invocation).sacct,
 	}
 }
 
 func (in *invocation) sacct(ctx context.Context) error {
 	if in.given.Has("helpformat") {
-		fmt.Fprintln(in.Out, strings.Join(slurm.AccountingFields(), "\n"))
+		fmt.Fprintln(in.Out, strings.Join(translate.AccountingFields(), "\n"))
 		return nil
 	}
 	if len(in.words) > 0 {
@@ -112,12 +112,12 @@ func (in *invocation) sacct(ctx context.Context) error {
 	}
 	var start, end time.Time
 	if len(refs) == 0 || in.given.Has("starttime") {
-		if start, err = slurm.ParseMoment(cmp.Or(in.given.Value("starttime"), "midnight"), time.Now()); err != nil {
+		if start, err = translate.ParseMoment(cmp.Or(in.given.Value("starttime"), "midnight"), time.Now()); err != nil {
 			return err
 		}
 	}
 	if in.given.Has("endtime") {
-		if end, err = slurm.ParseMoment(in.given.Value("endtime"), time.Now()); err != nil {
+		if end, err = translate.ParseMoment(in.given.Value("endtime"), time.Now()); err != nil {
 			return err
 		}
 	}
@@ -130,17 +130,17 @@ func (in *invocation) sacct(ctx context.Context) error {
 		return err
 	}
 	if len(filter.States) > 0 && in.given.Has("starttime") && in.given.Has("endtime") {
-		rows, filter.States = slurm.InStates(rows, filter.States, start, end), nil
+		rows, filter.States = translate.InStates(rows, filter.States, start, end), nil
 	}
-	rows = filter.Apply(slurm.Between(rows, start, end))
-	unrecorded := slices.ContainsFunc(rows, func(r slurm.Row) bool { return r.MayLackSteps() })
-	if unrecorded && slurm.AsksAboutSteps(in.given, refs) {
+	rows = filter.Apply(translate.Between(rows, start, end))
+	unrecorded := slices.ContainsFunc(rows, func(r translate.Row) bool { return r.MayLackSteps() })
+	if unrecorded && translate.AsksAboutSteps(in.given, refs) {
 		in.notice("a job from before the upgrade may have no record of its steps, which would hide one that has failed: check its log")
 	}
 	if query.SrunSteps {
 		in.noticeMissingSteps(rows)
 	}
-	return slurm.WriteAccounting(in.Out, in.given, rows)
+	return translate.WriteAccounting(in.Out, in.given, rows)
 }
 
 func sinfo() command {
@@ -155,7 +155,7 @@ func sinfo() command {
   -o, --format FORMAT     as in "%P %c %m %G"; or -O with names
   -h, --noheader`,
 		example: "  holdfast slurm sinfo\n  holdfast slurm sinfo -Nl",
-		options: slurm.SinfoOptions, mixed: true, attempts: readAttempts, run: (*invocation).sinfo,
+		options: translate.SinfoOptions, mixed: true, attempts: readAttempts, run: (*invocation).sinfo,
 	}
 }
 
@@ -173,5 +173,5 @@ func (in *invocation) sinfo(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return slurm.WriteInfo(in.Out, in.given, cluster)
+	return translate.WriteInfo(in.Out, in.given, cluster)
 }

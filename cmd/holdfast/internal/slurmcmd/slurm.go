@@ -35,8 +35,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/slurm"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 const (
@@ -55,7 +55,7 @@ const (
 	connectionOptions = "addr= token-file= ca-pin= ca-cert= system-roots socket= namespace= json"
 )
 
-// OptionsKey names the annotation with a command's options, which are not cobra's flags. They are in the form of slurm.NewParser.
+// OptionsKey names the annotation with a command's options, which are not cobra's flags. They are in the form of translate.NewParser.
 const OptionsKey = "slurm options"
 
 // slurmError has Slurm's own words, which clients match.
@@ -73,7 +73,7 @@ const (
 type command struct {
 	use, short, long, example string
 
-	options  string // for slurm.NewParser
+	options  string // for translate.NewParser
 	mixed    bool   // options may follow other words
 	attempts int
 	run      func(*invocation, context.Context) error
@@ -132,10 +132,10 @@ type invocation struct {
 	*cli.App
 	command
 
-	given slurm.Options
+	given translate.Options
 	words []string
-	api   *client.Client   // set by connect
-	self  *supervisor.Self // nil outside a job
+	api   *client.Client // set by connect
+	self  *stepd.Self    // nil outside a job
 
 	answers *bufio.Scanner // of scancel --interactive
 
@@ -144,11 +144,11 @@ type invocation struct {
 }
 
 func (in *invocation) start(cmd *cobra.Command, args []string) (err error) {
-	if in.self, err = supervisor.ReadSelf(); err != nil {
+	if in.self, err = stepd.ReadSelf(); err != nil {
 		return err
 	}
 	if _, inJob := in.Env("HOLDFAST_TASK_ID"); inJob && in.self == nil {
-		if err := execInJob(slurm.Dir+"/bin/"+in.name(), args); !errors.Is(err, os.ErrNotExist) {
+		if err := execInJob(translate.Dir+"/bin/"+in.name(), args); !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 	}
@@ -162,7 +162,7 @@ func (in *invocation) start(cmd *cobra.Command, args []string) (err error) {
 	if !strings.Contains(options, "profile=") {
 		options += " profile="
 	}
-	in.given, in.words, err = slurm.NewParser(options).Parse(args, in.mixed)
+	in.given, in.words, err = translate.NewParser(options).Parse(args, in.mixed)
 	switch {
 	case err != nil:
 		in.words = wordsAfterError(in.name(), in.words, args)
@@ -189,7 +189,7 @@ func (in *invocation) start(cmd *cobra.Command, args []string) (err error) {
 // applyGlobalFlags takes holdfast's options out of the given ones. Slurm's --profile is thus only a directive.
 func (in *invocation) applyGlobalFlags(cmd *cobra.Command) error {
 	flags := cmd.Root().PersistentFlags()
-	var rest slurm.Options
+	var rest translate.Options
 	for _, o := range in.given {
 		value := o.Value
 		switch {

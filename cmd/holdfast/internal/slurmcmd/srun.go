@@ -15,10 +15,10 @@ import (
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/execcmd"
-	"holdfast/cmd/holdfast/internal/slurm"
 	"holdfast/cmd/holdfast/internal/taskio"
 	"holdfast/internal/poll"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 // cleanupTimeout bounds what srun still asks of the cluster after its command.
@@ -46,7 +46,7 @@ and with --jobid, it runs a step in that job, which goes on if srun ends.
   -n, --ntasks N            start N copies; -l labels their lines, and -K stops all if one fails
 ` + resourceHelp,
 		example: "  holdfast slurm srun -c 4 make test\n  holdfast slurm srun --gpus 1 --pty bash\n  holdfast slurm srun --jobid 12 --overlap --pty bash",
-		options: slurm.SrunOptions, attempts: writeAttempts, run: (*invocation).srun,
+		options: translate.SrunOptions, attempts: writeAttempts, run: (*invocation).srun,
 	}
 }
 
@@ -65,9 +65,9 @@ func (in *invocation) srun(ctx context.Context) error {
 	if id != "" {
 		return in.join(ctx, id, task)
 	}
-	s := &slurm.Submission{Interactive: true, Arguments: in.words}
-	defaults := slurm.Options{{Name: "job-name", Value: path.Base(in.words[0])}}
-	s.Options = slices.Concat(defaults, slurm.SrunVariables(in.Env), in.given)
+	s := &translate.Submission{Interactive: true, Arguments: in.words}
+	defaults := translate.Options{{Name: "job-name", Value: path.Base(in.words[0])}}
+	s.Options = slices.Concat(defaults, translate.SrunVariables(in.Env), in.given)
 	spec, warnings, err := in.plan(ctx, s)
 	if err != nil {
 		return err
@@ -87,11 +87,11 @@ func (in *invocation) srun(ctx context.Context) error {
 	defer cancel()
 	// The job's own end says whether a limit or a cancellation stopped the command.
 	if ended, err := in.api.WaitJob(cleanup, job.ID, nil); err == nil && (ended.State != "succeeded" || len(ended.Warnings) > 0) {
-		rows, _ := in.rowsOf(cleanup, slurm.Ref{Job: slurm.Number(job.ID)})
+		rows, _ := in.rowsOf(cleanup, translate.Ref{Job: translate.Number(job.ID)})
 		if len(rows) > 0 && rows[0].Task.LimitReached {
 			result.Message = cmp.Or(result.Message, slurmAdvice.Replace(rows[0].Task.Message))
 		}
-		if len(rows) > 0 && rows[0].State != slurm.Completed && rows[0].State != slurm.Failed {
+		if len(rows) > 0 && rows[0].State != translate.Completed && rows[0].State != translate.Failed {
 			fmt.Fprintf(in.Err, "srun: error: job %s has ended as %s\n", rows[0].ID(), rows[0].State)
 			return cli.Silently(max(result.ExitCode, 1))
 		}
@@ -110,7 +110,7 @@ func (in *invocation) runStep(ctx context.Context, job string) (*client.ExecResu
 	if err != nil {
 		return nil, err
 	}
-	step := client.ExecRequest{Command: supervisor.StepCommand}
+	step := client.ExecRequest{Command: stepd.StepCommand}
 	result, err := in.execAttached(ctx, task, step, started)
 	if errors.Is(err, client.ErrNotRunning) { // a server waits for only a minute
 		if task, err = in.awaitTask(ctx, job, in.isLive); err != nil {
@@ -120,7 +120,7 @@ func (in *invocation) runStep(ctx context.Context, job string) (*client.ExecResu
 	}
 	if err == nil {
 		// This ends the task, which may cut off the response. Without it, the job ends a minute later.
-		_, _ = in.api.Exec(ctx, task, client.ExecRequest{Command: supervisor.FinishCommand, Timeout: client.Duration(time.Second)}, nil)
+		_, _ = in.api.Exec(ctx, task, client.ExecRequest{Command: stepd.FinishCommand, Timeout: client.Duration(time.Second)}, nil)
 	}
 	return result, err
 }
@@ -181,7 +181,7 @@ func (in *invocation) announceWait(ctx context.Context, id string) (started func
 		}
 		job, err := in.api.Job(ctx, id) // the wait itself reports an error
 		if err == nil && !job.Terminal() {
-			in.notice("job %d queued and waiting for resources: %s", slurm.Number(id), cmp.Or(job.Steps[0].Reason, "it is starting"))
+			in.notice("job %d queued and waiting for resources: %s", translate.Number(id), cmp.Or(job.Steps[0].Reason, "it is starting"))
 		}
 	})
 	return func() {
@@ -213,7 +213,7 @@ func (in *invocation) awaitTask(ctx context.Context, id string, isReady readines
 		}
 		step := job.Steps[0]
 		if job.Terminal() {
-			return "", fmt.Errorf("job %d did not start: %s", slurm.Number(id), step.Reason)
+			return "", fmt.Errorf("job %d did not start: %s", translate.Number(id), step.Reason)
 		}
 		if step.Tasks.Running > 0 {
 			ready, err := isReady(ctx, step.Task)

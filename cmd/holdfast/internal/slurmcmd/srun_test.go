@@ -14,8 +14,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/slurm"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 // withoutGetTask shows a running job, and refuses its task. It gives up on a caller that asks again.
@@ -57,7 +57,7 @@ func TestWaitForAStartEndsIfTheTaskMayNotBeRead(t *testing.T) {
 	defer api.Close()
 	app := &cli.App{Env: func(string) (string, bool) { return "", false }}
 	app.Dotenv = func() (map[string]string, error) { return nil, nil }
-	in := &invocation{App: app, api: api, given: slurm.Options{{Name: "quiet"}}}
+	in := &invocation{App: app, api: api, given: translate.Options{{Name: "quiet"}}}
 	if _, err := in.awaitTask(ctx, "j7", in.isLive); !client.IsForbidden(err) || !strings.Contains(err.Error(), "get-task") {
 		t.Errorf("got %v", err)
 	}
@@ -102,7 +102,7 @@ func (s *startingJob) exec(w *httptest.ResponseRecorder, r *http.Request) (*http
 	if err := json.NewDecoder(r.Body).Decode(&req); err != nil {
 		return nil, err
 	}
-	if req.Command[0] != supervisor.Program {
+	if req.Command[0] != stepd.Program {
 		s.note("finish")
 		_, err := io.WriteString(w, "{}")
 		return w.Result(), err

@@ -10,15 +10,15 @@ import (
 	"strings"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/slurm"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
-func namesStep(ref slurm.Ref) bool { return ref.Step != "" }
+func namesStep(ref translate.Ref) bool { return ref.Step != "" }
 
 // signalSteps is scancel for some IDs of the form JOB.STEP. It checks all of them first.
-func (in *invocation) signalSteps(ctx context.Context, refs []slurm.Ref, filter slurm.Filter, signal string) error {
-	var targets []slurm.Row
+func (in *invocation) signalSteps(ctx context.Context, refs []translate.Ref, filter translate.Filter, signal string) error {
+	var targets []translate.Row
 	var steps []string
 	for _, ref := range refs {
 		rows, err := in.rowsOf(ctx, ref)
@@ -32,7 +32,7 @@ func (in *invocation) signalSteps(ctx context.Context, refs []slurm.Ref, filter 
 			return fmt.Errorf("invalid job id %d.%.20s: want the number of a step, or --batch for the script", ref.Job, ref.Step)
 		}
 		if ref.IsWholeJob() && rows[0].IsArray() {
-			rows = slices.DeleteFunc(rows, func(r slurm.Row) bool { return !r.HasArrayID() })
+			rows = slices.DeleteFunc(rows, func(r translate.Row) bool { return !r.HasArrayID() })
 		}
 		for _, row := range filter.Apply(rows) {
 			confirmed, err := in.confirm(&row, "step_id="+row.ID()+"."+ref.Step)
@@ -51,16 +51,16 @@ func (in *invocation) signalSteps(ctx context.Context, refs []slurm.Ref, filter 
 	return errors.Join(failures...)
 }
 
-func (in *invocation) signalStep(ctx context.Context, row *slurm.Row, step, signal string) error {
+func (in *invocation) signalStep(ctx context.Context, row *translate.Row, step, signal string) error {
 	absent := fmt.Errorf("step %s.%s does not run: Invalid job id specified", row.ID(), step)
-	if row.State != slurm.Running {
+	if row.State != translate.Running {
 		return absent
 	}
-	result, err := in.api.Exec(ctx, row.Task.ID, client.ExecRequest{Command: supervisor.StepSignalCommand(signal, step), Timeout: controlTimeout}, nil)
+	result, err := in.api.Exec(ctx, row.Task.ID, client.ExecRequest{Command: stepd.StepSignalCommand(signal, step), Timeout: controlTimeout}, nil)
 	switch {
 	case err != nil:
 		return fmt.Errorf("step %s.%s: %w", row.ID(), step, err)
-	case result.ExitCode == supervisor.NoSuchStepCode:
+	case result.ExitCode == stepd.NoSuchStepCode:
 		return absent
 	case result.Reason == "timeout" || result.Stderr != "":
 		return fmt.Errorf("step %s.%s has not taken the signal: %s", row.ID(), step, cmp.Or(strings.TrimSpace(result.Stderr), result.Reason))
@@ -69,7 +69,7 @@ func (in *invocation) signalStep(ctx context.Context, row *slurm.Row, step, sign
 }
 
 // refuseStep keeps a command from acting on a whole job when it was given one of its steps.
-func refuseStep(ref slurm.Ref) error {
+func refuseStep(ref translate.Ref) error {
 	if namesStep(ref) {
 		return fmt.Errorf("this command takes a job, and %d.%.20s is a step: Invalid job id specified", ref.Job, ref.Step)
 	}
@@ -77,9 +77,9 @@ func refuseStep(ref slurm.Ref) error {
 }
 
 // noticeMissingSteps takes the rows of the jobs whose steps are listed.
-func (in *invocation) noticeMissingSteps(rows []slurm.Row) {
+func (in *invocation) noticeMissingSteps(rows []translate.Row) {
 	ownOnly := in.self != nil && !hasSocket()
-	if missing := slurm.MissingSteps(rows); missing != "" {
+	if missing := translate.MissingSteps(rows); missing != "" {
 		in.notice("%s", missing)
 	} else if ownOnly {
 		in.notice("without job_socket, a job cannot list its steps")
@@ -87,9 +87,9 @@ func (in *invocation) noticeMissingSteps(rows []slurm.Row) {
 }
 
 // runningSteps takes the rows of jobs.
-func (in *invocation) runningSteps(rows []slurm.Row) []slurm.Row {
+func (in *invocation) runningSteps(rows []translate.Row) []translate.Row {
 	in.noticeMissingSteps(nil) // a step that runs is the last to be dropped
-	return slurm.RunningSteps(rows)
+	return translate.RunningSteps(rows)
 }
 
 // showSteps is scontrol show step.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/slurm"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 // ownUpdateTimeout bounds the wait for a job's own update to reach its node.
@@ -17,7 +17,7 @@ const ownUpdateTimeout = 10 * time.Second
 
 // update is scontrol update.
 func (in *invocation) update(ctx context.Context) error {
-	u, err := slurm.ParseUpdate(in.words[1:])
+	u, err := translate.ParseUpdate(in.words[1:])
 	if err != nil {
 		return err
 	}
@@ -42,20 +42,20 @@ func (in *invocation) update(ctx context.Context) error {
 }
 
 // rowsToUpdate returns the unfinished rows of a job, if ref names all of them.
-func (in *invocation) rowsToUpdate(ctx context.Context, ref slurm.Ref) ([]slurm.Row, error) {
+func (in *invocation) rowsToUpdate(ctx context.Context, ref translate.Ref) ([]translate.Row, error) {
 	named, err := in.rowsOf(ctx, ref)
 	if err != nil {
 		return nil, err
 	}
 	job := named[0].Number()
-	hasEnded := func(r slurm.Row) bool { return r.State != slurm.Pending && r.State != slurm.Running }
+	hasEnded := func(r translate.Row) bool { return r.State != translate.Pending && r.State != translate.Running }
 	if named = slices.DeleteFunc(named, hasEnded); len(named) == 0 {
 		return nil, fmt.Errorf("%w for job %d", errFinished, ref.Job)
 	}
 	if ref.IsWholeJob() {
 		return named, nil
 	}
-	all, err := in.rowsOf(ctx, slurm.Ref{Job: job})
+	all, err := in.rowsOf(ctx, translate.Ref{Job: job})
 	if err != nil {
 		return nil, err
 	}
@@ -67,14 +67,14 @@ func (in *invocation) rowsToUpdate(ctx context.Context, ref slurm.Ref) ([]slurm.
 
 const errFinished slurmError = "Job has already finished"
 
-func countElements(rows []slurm.Row) (n int) {
+func countElements(rows []translate.Row) (n int) {
 	for _, row := range rows {
 		n += len(row.Indexes)
 	}
 	return n
 }
 
-func (in *invocation) updateJob(ctx context.Context, u *slurm.Update, rows []slurm.Row) error {
+func (in *invocation) updateJob(ctx context.Context, u *translate.Update, rows []translate.Row) error {
 	cluster, err := in.api.Partitions(ctx)
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ func (in *invocation) awaitOwnUpdate(ctx context.Context, update client.JobUpdat
 	ctx, cancel := context.WithTimeout(ctx, ownUpdateTimeout)
 	defer cancel()
 	err := startPace.For(ctx, "the update to reach the job's node", func() error {
-		record, err := supervisor.ReadRecord()
+		record, err := stepd.ReadRecord()
 		lacksLimit := update.Timeout != 0 && record.Limit != time.Duration(update.Timeout)
 		lacksPriority := update.Priority != nil && record.Priority != *update.Priority
 		if err == nil && (lacksLimit || lacksPriority) {
@@ -117,9 +117,9 @@ func (in *invocation) awaitOwnUpdate(ctx context.Context, update client.JobUpdat
 
 // updatesOnlyItself reports whether scontrol update names no job but the one that it runs in, or its array.
 func (in *invocation) updatesOnlyItself() bool {
-	u, _ := slurm.ParseUpdate(in.words[1:]) // it has the IDs anyway
-	refs, _ := in.refs(u.IDs)               // an invalid list names no job
-	namesOther := func(r slurm.Ref) bool {
+	u, _ := translate.ParseUpdate(in.words[1:]) // it has the IDs anyway
+	refs, _ := in.refs(u.IDs)                   // an invalid list names no job
+	namesOther := func(r translate.Ref) bool {
 		return r.JobID() != in.self.Variables["HOLDFAST_JOB_ID"] && r.TaskID() != in.self.Variables["HOLDFAST_TASK_ID"]
 	}
 	return len(refs) > 0 && !slices.ContainsFunc(refs, namesOther)

@@ -5,14 +5,14 @@ import (
 	"strings"
 
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/slurm"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/slurm/translate"
 )
 
 // defaultFrom gives an option the value of a variable, unless one of some others is given.
 func (in *invocation) defaultFrom(variable, option string, unless ...string) {
 	if value, _ := in.Env(variable); value != "" && !in.given.Has(append(unless, option)...) {
-		in.given = append(in.given, slurm.Option{Name: option, Value: value, Where: variable})
+		in.given = append(in.given, translate.Option{Name: option, Value: value, Where: variable})
 	}
 }
 
@@ -24,7 +24,7 @@ func (in *invocation) followCancelVariables() {
 	in.defaultFrom("SCANCEL_USER", "user", "me")
 	for _, flag := range []string{"batch", "full", "interactive"} {
 		variable := "SCANCEL_" + strings.ToUpper(flag)
-		if value, _ := in.Env(variable); supervisor.IsTrue(value) {
+		if value, _ := in.Env(variable); stepd.IsTrue(value) {
 			in.defaultFrom(variable, flag)
 		}
 	}
@@ -40,13 +40,13 @@ func (in *invocation) followQueueVariables() {
 	in.defaultFrom("SQUEUE_NAMES", "name")
 	in.defaultFrom("SQUEUE_USERS", "user", "me")
 	if _, isSet := in.Env("SQUEUE_ARRAY"); isSet { // whatever its value
-		in.given = append(in.given, slurm.Option{Name: "array", Where: "SQUEUE_ARRAY"})
+		in.given = append(in.given, translate.Option{Name: "array", Where: "SQUEUE_ARRAY"})
 	}
 }
 
 // umask returns that of a job or a step.
 func (in *invocation) umask() int {
-	if mask, isSet := supervisor.Umask(in.Env); isSet {
+	if mask, isSet := stepd.Umask(in.Env); isSet {
 		return mask
 	}
 	return umask()
@@ -55,7 +55,7 @@ func (in *invocation) umask() int {
 // errorCode returns the exit code after an error.
 func (in *invocation) errorCode() int {
 	if slices.Contains([]string{"sbatch", "salloc", "srun"}, in.name()) {
-		return supervisor.ErrorCode(in.Env)
+		return stepd.ErrorCode(in.Env)
 	}
 	return cli.ExitFailure
 }

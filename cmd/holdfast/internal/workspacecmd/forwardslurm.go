@@ -7,12 +7,12 @@ import (
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
-	"holdfast/cmd/holdfast/internal/slurm"
+	"holdfast/internal/slurm/translate"
 )
 
 // taskOfSlurmJob returns the running task of a Slurm job's ID, such as 12 or 12_3, and any other ID as it is.
 func taskOfSlurmJob(ctx context.Context, cl *client.Client, id string) (string, error) {
-	ref, err := slurm.ParseRef(id)
+	ref, err := translate.ParseRef(id)
 	if err != nil {
 		return id, nil
 	}
@@ -21,7 +21,7 @@ func taskOfSlurmJob(ctx context.Context, cl *client.Client, id string) (string, 
 	}
 	var running []client.TaskRecord
 	known := false
-	for record, err := range cl.JobRecords(ctx, client.JobRecordFilter{Label: slurm.Label, IDs: []string{ref.JobID()}}) {
+	for record, err := range cl.JobRecords(ctx, client.JobRecordFilter{Label: translate.Label, IDs: []string{ref.JobID()}}) {
 		if err != nil {
 			return "", err
 		}

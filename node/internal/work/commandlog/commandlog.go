@@ -12,11 +12,11 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/internal/lazyregexp"
+	"holdfast/internal/slurm/stepd"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/security/events"
 	"holdfast/node/internal/security/secrets"
-	"holdfast/sandbox/supervisor"
 )
 
 // maxRecordBytes bounds a job's commands in the audit log, which has no daily limit.
@@ -100,7 +100,7 @@ func commandOf(spec *fsm.Spec) []string {
 	for _, part := range spec.Secrets {
 		parts = append(parts, bytes.NewReader(part.Value))
 	}
-	return slices.Concat(spec.Command, supervisor.CommandOf(io.MultiReader(parts...)))
+	return slices.Concat(spec.Command, stepd.CommandOf(io.MultiReader(parts...)))
 }
 
 func stepHeading(step *fsm.StepPlan, spec *fsm.Spec) string {

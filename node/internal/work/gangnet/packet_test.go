@@ -8,11 +8,11 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
 )
 
 func packetOf(from, to int, payload string) []byte {
-	source, destination := supervisor.MemberAddress(from), supervisor.MemberAddress(to)
+	source, destination := stepd.MemberAddress(from), stepd.MemberAddress(to)
 	packet := slices.Concat(make([]byte, ipSource), source[:], destination[:], []byte(payload))
 	packet[0] = ipWithoutOptions
 	binary.BigEndian.PutUint16(packet[ipTotalLength:], uint16(len(packet)))

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"holdfast/client"
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
 )
 
 // entry is a partition as an admin writes it.
@@ -30,7 +30,7 @@ func (l *timeLimit) UnmarshalText(text []byte) error {
 	if l.Duration.UnmarshalText(text) == nil || string(text) == "n/a" {
 		return nil
 	}
-	limit, err := supervisor.ParseTime(string(text))
+	limit, err := stepd.ParseTime(string(text))
 	if err != nil {
 		return fmt.Errorf("time %.40q: want a form such as 4h, 4:00:00, 3-00:00:00 or infinite", text)
 	}

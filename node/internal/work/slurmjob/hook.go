@@ -1,5 +1,5 @@
 // Package slurmjob runs the attempts of Slurm jobs under the node's own supervisor, and is the
-// node's end of the lines that they exchange. See package supervisor.
+// node's end of the lines that they exchange. See package stepd.
 //
 // Each attempt has one goroutine, which writes to the supervisor and ends with the attempt.
 // Another stores its steps, and may outlive it.
@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"holdfast/fsm"
+	"holdfast/internal/slurm/stepd"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/worker"
@@ -22,7 +23,6 @@ import (
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/work/sessions"
 	"holdfast/sandbox"
-	"holdfast/sandbox/supervisor"
 )
 
 // supervisorBytes are added to a job's memory limit, so that its script has all that it asked for.
@@ -40,7 +40,7 @@ type stored struct {
 	Env      []string `cbor:"2,keyasint,omitempty"`
 	Restarts int64    `cbor:"3,keyasint,omitempty"`
 
-	// These are for the attempt's supervisor.Record.
+	// These are for the attempt's stepd.Record.
 	SubmittedAt int64  `cbor:"4,keyasint,omitempty"`
 	StartedAt   int64  `cbor:"5,keyasint,omitempty"`
 	Node        string `cbor:"6,keyasint,omitempty"`
@@ -101,13 +101,13 @@ var Hook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) error {
 	a.Sandbox.VolumeOnlyTmp = len(a.Spec.Inputs)+len(a.Spec.Outputs) == 0 // many sites have shared files in /work
 	limits := &a.Sandbox.Limits
 	limits.MemoryBytes += supervisorBytes + srunBytes*int64(limits.CPUMillis/1000) + relayBytes*int64(a.Spec.Shape.Gang.Members()-1)
-	a.Sandbox.Program, a.Sandbox.Command = supervisor.Program, supervisor.Command
+	a.Sandbox.Program, a.Sandbox.Command = stepd.Program, stepd.Command
 	a.Sandbox.Hostname = job.Node // a gang's network replaces it
 	return connect(a, job.Payload, fixedRecord(a, &job))
 }
 
 // connect gives the supervisor its payload and its record, and answers its questions.
-func connect(a *attempt.Attempt, payload []byte, record supervisor.Record) error {
+func connect(a *attempt.Attempt, payload []byte, record stepd.Record) error {
 	input, answers, err := os.Pipe()
 	if err != nil {
 		return err
@@ -133,7 +133,7 @@ func connect(a *attempt.Attempt, payload []byte, record supervisor.Record) error
 			case <-updates:
 				sendRecord(answers, a, record)
 			case question := <-questions:
-				if question == supervisor.AskRecord {
+				if question == stepd.AskRecord {
 					sendRecord(answers, a, record)
 				}
 				fmt.Fprintln(answers, answer(a, instance, question))
@@ -163,14 +163,14 @@ type limitReporter interface{ LimitsReached() sandbox.Result }
 var _ limitReporter = (*sandbox.Sandbox)(nil)
 
 func answer(a *attempt.Attempt, instance sandbox.Instance, question string) string {
-	if question == supervisor.AskStop {
+	if question == stepd.AskStop {
 		return a.StopReason().String()
 	}
-	if question == supervisor.AskCaller {
+	if question == stepd.AskCaller {
 		return strconv.FormatBool(sessions.Feature.Of(a.Host).AwaitsCaller(a.Ref()))
 	}
 	reporter, ok := instance.(limitReporter)
-	if !ok || question != supervisor.AskLimits {
+	if !ok || question != stepd.AskLimits {
 		return ""
 	}
 	var limits []string

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"holdfast/sandbox/supervisor"
+	"holdfast/internal/slurm/stepd"
 )
 
 // maxNoteBytes is more than any note has. The job can write whatever it likes.
@@ -43,13 +43,13 @@ func (r *noteReader) Write(p []byte) (int, error) {
 }
 
 func (r *noteReader) take(note string) {
-	if text, ok := strings.CutPrefix(note, supervisor.NoteStep); ok {
+	if text, ok := strings.CutPrefix(note, stepd.NoteStep); ok {
 		r.step([]byte(text))
 	}
 	switch note {
-	case supervisor.NoteRequeue, supervisor.NoteCancel:
-		r.requeue.Store(note == supervisor.NoteRequeue)
-	case supervisor.AskStop, supervisor.AskLimits, supervisor.AskRecord, supervisor.AskCaller:
+	case stepd.NoteRequeue, stepd.NoteCancel:
+		r.requeue.Store(note == stepd.NoteRequeue)
+	case stepd.AskStop, stepd.AskLimits, stepd.AskRecord, stepd.AskCaller:
 		select {
 		case r.questions <- note:
 		default: // the supervisor asks one at a time

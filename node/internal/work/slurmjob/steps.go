@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"holdfast/fsm"
+	"holdfast/internal/slurm/stepd"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/framework/worker"
 	"holdfast/node/internal/framework/worker/protocol"
 	"holdfast/node/internal/lib/rpc"
-	"holdfast/sandbox/supervisor"
 )
 
 const (
@@ -110,7 +110,7 @@ func recordSteps(a *attempt.Attempt) func(note []byte) {
 
 // take ignores a note that the supervisor would not have written.
 func (r *stepRecorder) take(text []byte) {
-	var note supervisor.StepNote
+	var note stepd.StepNote
 	if json.Unmarshal(text, &note) != nil || len(note.Name) > fsm.MaxSrunNameBytes || note.Number == math.MaxUint32 {
 		return
 	}

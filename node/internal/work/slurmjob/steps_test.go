@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"holdfast/fsm"
+	"holdfast/internal/slurm/stepd"
 	"holdfast/node/internal/lib/rpc"
-	"holdfast/sandbox/supervisor"
 )
 
 // stepLog stands for the servers.
@@ -49,7 +49,7 @@ func startRecorder(t *testing.T, log *stepLog) (output io.Writer, end func()) {
 }
 
 func noteStep(w io.Writer, format string, args ...any) {
-	fmt.Fprintf(w, supervisor.NoteStep+format+"\n", args...)
+	fmt.Fprintf(w, stepd.NoteStep+format+"\n", args...)
 }
 
 func TestStepsOutlastAnOutage(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/internal/slurm/stepd"
 	"holdfast/node/internal/api/internal/core"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
@@ -19,7 +20,6 @@ import (
 	"holdfast/node/internal/work/taskspec"
 	"holdfast/node/internal/work/workspace/manager"
 	"holdfast/sandbox"
-	"holdfast/sandbox/supervisor"
 )
 
 const maxExecBytes = 1 << 20 // of a request, a line, and each output that is not streamed
@@ -194,7 +194,7 @@ func (s *Routes) exec(ctx context.Context, c *core.Call, open func(sessions.Requ
 		return nil, problem.InvalidAt("body.resume", "is only for a streamed command in a Slurm job")
 	}
 	logged := req.Command
-	if step := supervisor.JoinedCommand(req.Command, req.Env); step != nil && spec.Slurm != nil {
+	if step := stepd.JoinedCommand(req.Command, req.Env); step != nil && spec.Slurm != nil {
 		logged = step
 	}
 	if command.Resumes() {

@@ -8,8 +8,8 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/internal/slurm/stepd"
 	"holdfast/node/internal/lib/display"
-	"holdfast/sandbox/supervisor"
 )
 
 // failedSlurmFiles returns where the first failed task of a Slurm job has written, or nil.
@@ -42,7 +42,7 @@ func slurmFiles(job fsm.JobID, plan *fsm.StepPlan, position int, task fsm.TaskID
 	array := fmt.Sprint(uint64(job))
 	id, index := array, "4294967294" // Slurm's "no value"
 	if len(plan.Array) > 0 {
-		id, index = fmt.Sprint(supervisor.ElementBase+uint64(task)), fmt.Sprint(plan.Index(position))
+		id, index = fmt.Sprint(stepd.ElementBase+uint64(task)), fmt.Sprint(plan.Index(position))
 	}
 	if spec.Slurm == nil { // a stored job of 0.11.0
 		node = "sandbox" // the host name of every other task
@@ -52,7 +52,7 @@ func slurmFiles(job fsm.JobID, plan *fsm.StepPlan, position int, task fsm.TaskID
 		'u': env["SLURM_JOB_USER"], 'x': env["SLURM_JOB_NAME"],
 	}
 	file := func(pattern string) string {
-		name := supervisor.ExpandName(pattern, values)
+		name := stepd.ExpandName(pattern, values)
 		if name == "" || path.IsAbs(name) {
 			return name
 		}
