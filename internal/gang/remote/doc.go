@@ -1,4 +1,4 @@
-// Package remote runs commands in the other members of a gang. Like package stepd, it must not import net.
+// Package remote runs commands in the other members of a gang. Like package gang, it must not import net.
 //
 // Each command has one TCP connection. After a greeting, both ends exchange messages in JSON. Each stream has its
 // own window, so the reader of a connection never blocks: a full pipe delays neither a signal nor another stream.

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/internal/shell"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -34,7 +36,7 @@ func withAddressLimit(command []string, search string) []string {
 	if bytes == "" {
 		return command
 	}
-	if program := findProgram(command[0], search); isBareScript(program) { // prlimit would choose sh
+	if program := shell.FindProgram(command[0], search); isBareScript(program) { // prlimit would choose sh
 		command = slices.Concat([]string{"/bin/bash", program}, command[1:])
 	}
 	return slices.Concat([]string{"/usr/bin/prlimit", "--as=" + bytes + ":", "--"}, command)

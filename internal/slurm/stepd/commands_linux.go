@@ -98,8 +98,8 @@ func requeue() error {
 // stop has the supervisor end the job, and outlives the signal that follows.
 func stop(verb string) error {
 	signal.Ignore(syscall.SIGTERM)
-	if self := awaitMembership(); self.rank > 0 {
-		_, err := self.ask(0, askTell+" "+verb)
+	if self := awaitMembership(); self.Rank > 0 {
+		_, err := self.Ask(0, askTell+" "+verb)
 		return err
 	}
 	return tell(verb, "")

@@ -21,7 +21,7 @@ const (
 	// pidsFile names the supervisor and the script. Clients wait until it is not empty.
 	pidsFile   = Dir + "/pids"
 	turnPrefix = Dir + "/turn."
-	// rshLink stands for RshProgram in a job on several nodes.
+	// rshLink stands for gang.RshProgram in a job on several nodes.
 	rshLink = Dir + "/holdfast-rsh"
 )
 

@@ -21,8 +21,6 @@
 // runs the same code for that node's tasks, and sends back their output. When the script has ended, the
 // first supervisor asks the others for their memory kills and refusals, which fail the job as its own do.
 //
-// The package also has RshProgram, the remote shell of any gang.
-//
 // # What a step holds
 //
 // A step starts as soon as it fits, even if an earlier one still waits, and gets its number then. For

@@ -15,8 +15,6 @@ func init() {
 	switch {
 	case len(os.Args) > 1 && os.Args[0] == Program:
 		exit("slurmstepd", runProgram(os.Args[1], os.Args[2:]))
-	case len(os.Args) > 0 && path.Base(os.Args[0]) == path.Base(RshProgram): // Open MPI passes only the last part
-		exit(path.Base(RshProgram), runRsh(os.Args[1:]))
 	case len(os.Args) > 0 && slices.Contains(linkedCommands, path.Base(os.Args[0])) && inJob():
 		name := path.Base(os.Args[0])
 		if err := preferSitesProgram(name); err != nil {

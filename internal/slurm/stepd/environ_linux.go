@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"holdfast/internal/gang"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -46,6 +48,8 @@ func (e environ) set(names, value string) {
 	}
 }
 
+func (e environ) membership() gang.Member { return gang.MemberOf(e.lookup) }
+
 // number returns 0 for what is none.
 func number(text string) int {
 	n, _ := strconv.Atoi(text)
@@ -76,13 +80,13 @@ func jobEnviron() environ {
 	host, _ := os.Hostname()
 	e.set("HOSTNAME SLURMD_NODENAME", host)
 	self := e.membership()
-	if self.size == 1 {
+	if self.Size == 1 {
 		e["SLURM_JOB_NODELIST"], e["HYDRA_BOOTSTRAP"] = host, "fork"
 	} else {
-		e["SLURM_JOB_NODELIST"], e[RshVariable] = strings.Join(self.hostNames(readHosts()), ","), rshLink
+		e["SLURM_JOB_NODELIST"], e[gang.RshVariable] = strings.Join(self.HostNames(), ","), rshLink
 	}
-	e["SLURM_NODELIST"], e["SLURM_NODEID"] = e["SLURM_JOB_NODELIST"], strconv.Itoa(self.rank)
-	e.set("SLURM_NNODES SLURM_JOB_NUM_NODES", strconv.Itoa(self.size))
+	e["SLURM_NODELIST"], e["SLURM_NODEID"] = e["SLURM_JOB_NODELIST"], strconv.Itoa(self.Rank)
+	e.set("SLURM_NNODES SLURM_JOB_NUM_NODES", strconv.Itoa(self.Size))
 	e.set("SLURM_PROCID SLURM_LOCALID SLURM_GTIDS", "0")
 	e["TMPDIR"] = "/tmp"
 	e["PWD"], _ = os.Getwd()
@@ -125,7 +129,7 @@ func readNodeEnviron() (environ, error) {
 }
 
 func nodeDecides(name string) bool {
-	if name == RankVariable || name == GangSizeVariable {
+	if name == gang.RankVariable || name == gang.SizeVariable {
 		return true
 	}
 	name = strings.ToUpper(name)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"unsafe"
+
+	"holdfast/internal/shell"
 )
 
 // A task has its own process ID in SLURM_TASK_PID, so that must be written between fork and exec.
@@ -32,7 +34,7 @@ func startTask(command []string, env environ, files [3]*os.File, ownGroup bool) 
 	const pidVariable = "SLURM_TASK_PID"
 	delete(env, pidVariable)
 	command = withAddressLimit(command, env["PATH"])
-	program := findProgram(command[0], env["PATH"])
+	program := shell.FindProgram(command[0], env["PATH"])
 	if !strings.Contains(program, "/") {
 		program = "" // it was not found
 	}

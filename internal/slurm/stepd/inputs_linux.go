@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"holdfast/internal/shell"
 )
 
 func (e environ) lookup(name string) (string, bool) {
@@ -30,10 +32,10 @@ func withInputs(words []string, caller environ) ([]string, error) {
 
 // orInDirectory returns the program in the working directory if the search path lacks it, as Slurm does.
 func orInDirectory(name, search string) string {
-	if findProgram(name, search) != name {
+	if shell.FindProgram(name, search) != name {
 		return name
 	}
-	return findProgram(name, ".")
+	return shell.FindProgram(name, ".")
 }
 
 // passesCancelFilters reports whether the SCANCEL_ variables select the running job that has these variables.

@@ -27,7 +27,7 @@ const (
 )
 
 // hasSession reports whether this supervisor waits for the command of an interactive job.
-func (s *supervisor) hasSession() bool { return s.Interactive && s.member.rank == 0 }
+func (s *supervisor) hasSession() bool { return s.Interactive && s.member.Rank == 0 }
 
 // isSessionStep reports whether a process that asks for a turn does so in runSessionStep.
 func (s *supervisor) isSessionStep(pid int) bool {

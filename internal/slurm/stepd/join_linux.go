@@ -101,7 +101,7 @@ func (e environ) forAllocation(node string) environ {
 	ofTask := strings.Fields("SLURM_NODEID SLURM_PROCID SLURM_LOCALID SLURM_GTIDS SLURM_JOB_GPUS SLURM_GPUS_ON_NODE SLURM_CPUS_ON_NODE SLURM_JOB_END_TIME")
 	env := maps.Clone(e)
 	maps.DeleteFunc(env, func(name, _ string) bool { return !strings.HasPrefix(name, "SLURM_") || slices.Contains(ofTask, name) })
-	if e.membership().size == 1 {
+	if e.membership().Size == 1 {
 		env.set("SLURM_NODELIST SLURM_JOB_NODELIST", node)
 	}
 	return env

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"holdfast/internal/gang"
 )
 
 // This file has how many tasks and nodes a step gets, and how they are numbered, by the rules of Slurm 22.05.
@@ -226,14 +228,14 @@ func (s *step) distribute(nodes int, env environ) error {
 }
 
 // takePlaces gives the step what the queue has chosen for it.
-func (s *step) takePlaces(places []place, job membership) error {
+func (s *step) takePlaces(places []place, job gang.Member) error {
 	if len(places) != len(s.shares) {
 		return errors.New("the job's supervisor has read the step's options in another way")
 	}
 	for i, share := range s.shares {
 		share.place = places[i]
 	}
-	s.job, s.nodeID = job, slices.IndexFunc(places, func(p place) bool { return p.Node == job.rank })
+	s.job, s.nodeID = job, slices.IndexFunc(places, func(p place) bool { return p.Node == job.Rank })
 	return nil
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"holdfast/internal/gang"
 )
 
 // wideJob is testJob on three nodes.
@@ -127,7 +129,7 @@ func TestTaskKnowsItsPlace(t *testing.T) {
 		job := wideJob("SLURM_PROCID=9")
 		s, turn, err := enqueue(wideQueue(), job, options)
 		if err == nil {
-			err = errors.Join(s.takePlaces(turn.places(), membership{2, 3}), s.bindGPUs(job))
+			err = errors.Join(s.takePlaces(turn.places(), gang.Member{Rank: 2, Size: 3}), s.bindGPUs(job))
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -10,7 +10,9 @@ import (
 	"syscall"
 	"time"
 
+	"holdfast/internal/gang"
 	"holdfast/internal/gang/remote"
+	"holdfast/internal/shell"
 )
 
 // This file has how the supervisors of a job on several nodes work together. All but the first are its followers.
@@ -37,16 +39,8 @@ type follower struct {
 	terminated bool // its own node has sent SIGTERM
 }
 
-func (m membership) ask(rank int, question string) (string, error) {
-	conn, err := m.dial(rank)
-	if err != nil {
-		return "", err
-	}
-	return remote.Ask(conn, question)
-}
-
 // awaitMembership returns that of the job which this process is in, once it has started.
-func awaitMembership() membership {
+func awaitMembership() gang.Member {
 	awaitSupervisor()
 	job, _ := readDefaults() // it is written before that
 	return job.membership()
@@ -58,11 +52,11 @@ func sendEverywhere(name, target string) (sent bool) {
 	_, script := awaitSupervisor()
 	settings, _ := readSettings() // it is written before the job starts
 	target = settings.signalTarget(target)
-	responses := make([]string, self.size)
+	responses := make([]string, self.Size)
 	var asking sync.WaitGroup
-	for rank := range self.size {
-		if rank != self.rank && (rank == 0 || target == "steps") {
-			asking.Go(func() { responses[rank], _ = self.ask(rank, askSend+" "+name+" "+target) }) // a node that has gone ends the job
+	for rank := range self.Size {
+		if rank != self.Rank && (rank == 0 || target == "steps") {
+			asking.Go(func() { responses[rank], _ = self.Ask(rank, askSend+" "+name+" "+target) }) // a node that has gone ends the job
 		}
 	}
 	sent = sendHere(name, target, script)
@@ -71,8 +65,8 @@ func sendEverywhere(name, target string) (sent bool) {
 }
 
 // signalStepOnFirst is signalStep on any other node.
-func (m membership) signalStepOnFirst(name string, step int) error {
-	conn, err := m.dial(0)
+func signalStepOnFirst(m gang.Member, name string, step int) error {
+	conn, err := m.Dial(0)
 	if err != nil {
 		return err
 	}
@@ -80,19 +74,19 @@ func (m membership) signalStepOnFirst(name string, step int) error {
 	if err != nil || status == 0 {
 		return err
 	}
-	return exitCode(codeOf(status))
+	return exitCode(shell.ExitCode(status))
 }
 
 // listen returns a function that starts to serve the job's other nodes, if it has any.
 func (s *supervisor) listen() (serve func(), _ error) {
-	if s.member.size == 1 {
+	if s.member.Size == 1 {
 		return func() {}, nil
 	}
 	if err := os.Symlink(Program, rshLink); err != nil {
 		return nil, err
 	}
 	s.follower.outcomes = make(chan nodeOutcome, 1)
-	listener, err := s.member.listen()
+	listener, err := s.member.Listen()
 	environ := s.env.withSubmitters(s.Environ).list()
 	return func() { go listener.Serve(environ, s.respond) }, err
 }
@@ -118,26 +112,26 @@ func (s *supervisor) respond(question string, respond func(string)) {
 
 // tellMember does not wait, since the node may be cut off.
 func (s *supervisor) tellMember(rank int, request string) {
-	go func() { _, _ = s.member.ask(rank, askTell+" "+request) }() // a node that has gone ends the job
+	go func() { _, _ = s.member.Ask(rank, askTell+" "+request) }() // a node that has gone ends the job
 }
 
 // tellFollowers does nothing in a follower.
 func (s *supervisor) tellFollowers(request string) {
-	for rank := 1; s.member.rank == 0 && rank < s.member.size; rank++ {
+	for rank := 1; s.member.Rank == 0 && rank < s.member.Size; rank++ {
 		s.tellMember(rank, request)
 	}
 }
 
 // collectOutcomes returns those of all nodes, by rank. A job cannot succeed without them, so it waits until it is stopped.
 func (s *supervisor) collectOutcomes(terms <-chan os.Signal) []nodeOutcome {
-	outcomes := make([]nodeOutcome, s.member.size)
+	outcomes := make([]nodeOutcome, s.member.Size)
 	outcomes[0] = s.outcome()
 	question := askOutcome + " " + strconv.FormatBool(s.termSent)
-	arrivals := make(chan func(), s.member.size)
-	for rank := 1; rank < s.member.size; rank++ {
+	arrivals := make(chan func(), s.member.Size)
+	for rank := 1; rank < s.member.Size; rank++ {
 		outcomes[rank].Refused = "srun: error: " + s.env.nodeNames()[rank] + " has not said how its tasks have ended"
 		go func() {
-			text, err := s.member.ask(rank, question)
+			text, err := s.member.Ask(rank, question)
 			arrivals <- func() {
 				if err == nil {
 					_ = json.Unmarshal([]byte(text), &outcomes[rank]) // an invalid one leaves the refusal
@@ -146,7 +140,7 @@ func (s *supervisor) collectOutcomes(terms <-chan os.Signal) []nodeOutcome {
 		}()
 	}
 	var timeout <-chan time.Time
-	for missing := s.member.size - 1; missing > 0; {
+	for missing := s.member.Size - 1; missing > 0; {
 		if s.stopping && timeout == nil {
 			timeout = time.After(stoppingOutcomeTimeout)
 		}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/internal/shell"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -28,7 +30,7 @@ func writeStubs(programs map[string][]string, search string) (lacking []string, 
 			continue
 		}
 		lacking = append(lacking, dir)
-		replaced := slices.DeleteFunc(missing, func(name string) bool { return findProgram(name, search) == name })
+		replaced := slices.DeleteFunc(missing, func(name string) bool { return shell.FindProgram(name, search) == name })
 		if err := writeStubDir(dir, replaced); err != nil {
 			return nil, fmt.Errorf("mark the programs of %s as missing: %w", dir, err)
 		}

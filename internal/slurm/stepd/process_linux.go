@@ -2,13 +2,14 @@ package stepd
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
 	"syscall"
+
+	"holdfast/internal/shell"
 
 	"golang.org/x/sys/unix"
 )
@@ -32,7 +33,7 @@ func (s *Settings) adopt() {
 func becomeTask(command []string, env environ) error {
 	env["SLURM_TASK_PID"] = strconv.Itoa(os.Getpid())
 	command = withAddressLimit(command, env["PATH"])
-	program := findProgram(command[0], env["PATH"])
+	program := shell.FindProgram(command[0], env["PATH"])
 	err := error(syscall.ENOENT)
 	if strings.Contains(program, "/") {
 		err = syscall.Exec(program, command, env.list())
@@ -47,22 +48,8 @@ func becomeTask(command []string, env environ) error {
 	return exitCode(126)
 }
 
-// findProgram returns a name as it is if that has a slash, or is not in the search path.
-func findProgram(name, search string) string {
-	if strings.Contains(name, "/") {
-		return name
-	}
-	for dir := range strings.SplitSeq(search, ":") {
-		file := cmp.Or(dir, ".") + "/" + name
-		if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() && unix.Access(file, unix.X_OK) == nil {
-			return file
-		}
-	}
-	return name
-}
-
 // awaitChild returns its exit code as a shell does.
-func awaitChild(pid int) int { return codeOf(awaitEnd(pid)) }
+func awaitChild(pid int) int { return shell.ExitCode(awaitEnd(pid)) }
 
 // awaitEnd takes a child that cannot be waited for to have exited with 1.
 func awaitEnd(pid int) syscall.WaitStatus {
@@ -76,13 +63,6 @@ func awaitEnd(pid int) syscall.WaitStatus {
 			return 1 << 8
 		}
 	}
-}
-
-func codeOf(state syscall.WaitStatus) int {
-	if state.Signaled() {
-		return 128 + int(state.Signal())
-	}
-	return state.ExitStatus()
 }
 
 // watchProcess returns a function that waits, without a thread, until any process has ended. It need not have been reaped.

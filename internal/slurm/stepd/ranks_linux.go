@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"holdfast/internal/gang"
 )
 
 // maxTasks is Slurm's default MaxTasksPerNode.
@@ -121,7 +123,7 @@ func (s *step) rankEnviron(localID int, step environ) environ {
 	}
 	env["SLURM_GTIDS"] = strings.Join(names, ",")
 	if len(s.nodeNames) > 1 {
-		env["SLURM_LAUNCH_NODE_IPADDR"] = addressText(0)
+		env["SLURM_LAUNCH_NODE_IPADDR"] = gang.AddressText(0)
 	} else if s.tasks > 1 {
 		env["SLURM_LAUNCH_NODE_IPADDR"] = "127.0.0.1"
 	}

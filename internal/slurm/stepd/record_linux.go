@@ -119,7 +119,7 @@ func (w *warning) due(seconds int64) (at time.Time, pending bool) {
 
 // armWarning does nothing in a follower, whose steps get the signal from the first node.
 func (s *supervisor) armWarning() {
-	if s.member.rank > 0 {
+	if s.member.Rank > 0 {
 		return
 	}
 	if s.warning.timer != nil {

@@ -3,7 +3,6 @@ package stepd
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -12,7 +11,9 @@ import (
 	"strings"
 	"syscall"
 
+	"holdfast/internal/gang"
 	"holdfast/internal/gang/remote"
+	"holdfast/internal/shell"
 )
 
 // srun always runs on the job's first node. On each other node of a step, it starts one process, which runs localTasks.
@@ -81,7 +82,7 @@ func (r *remoteLaunch) adopt(node string) error {
 
 // remoteTasks are those of a step on another node.
 type remoteTasks struct {
-	job     membership
+	job     gang.Member
 	node    int
 	launch  *remoteLaunch
 	streams remote.Streams
@@ -145,7 +146,7 @@ func (t *remoteTasks) follow(pass func(report)) error {
 	case err != nil:
 		return refuse("the tasks on member %d: %w", t.node, err)
 	case status != 0: // it has said why
-		return exitCode(codeOf(status))
+		return exitCode(shell.ExitCode(status))
 	}
 	return outputErr
 }
@@ -155,7 +156,7 @@ func (t *remoteTasks) run(pass func(report)) (syscall.WaitStatus, error) {
 	if err := remote.Encode(launch, t.launch); err != nil {
 		return 0, err
 	}
-	conn, err := t.job.dial(t.node)
+	conn, err := t.job.Dial(t.node)
 	if err != nil {
 		return 0, err
 	}
@@ -168,7 +169,7 @@ func (t *remoteTasks) run(pass func(report)) (syscall.WaitStatus, error) {
 	}()
 	t.streams.ControlInput, t.streams.ControlOutput = io.MultiReader(launch, t.pendingOrders), reportsEnd
 	// Like srun, the process must lack the variables by which a job's processes are found.
-	request := remote.Request{Command: []string{Program, "tasks"}, Environ: append(os.Environ(), RankVariable+"="+strconv.Itoa(t.node)), Control: true}
+	request := remote.Request{Command: []string{Program, "tasks"}, Environ: append(os.Environ(), gang.RankVariable+"="+strconv.Itoa(t.node)), Control: true}
 	status, err := remote.Start(conn, request, t.streams).Wait()
 	reportsEnd.Close()
 	<-passed
@@ -188,7 +189,7 @@ func decodeEach[T any](decoder remote.Decoder, take func(T)) {
 
 // runRemoteTasks is the other end of remoteTasks.
 func runRemoteTasks() error {
-	relayedSignals() // the tasks get theirs from srun
+	shell.RelayedSignals() // the tasks get theirs from srun
 	syscall.CloseOnExec(remote.ControlInput)
 	syscall.CloseOnExec(remote.ControlOutput)
 	orders, reports := remote.NewDecoder(os.NewFile(remote.ControlInput, "orders")), os.NewFile(remote.ControlOutput, "reports")
@@ -235,18 +236,18 @@ func (s *step) startForSrun(env environ, terminal *terminalSettings) (stepNode, 
 }
 
 // runSrunOnFirst is srun on any other node.
-func (m membership) runSrunOnFirst(l *launch) error {
+func runSrunOnFirst(m gang.Member, l *launch) error {
 	dir, err := os.Getwd()
 	own, ownErr := readNodeEnviron()
-	first, firstErr := m.ask(0, askEnviron)
+	first, firstErr := m.Ask(0, askEnviron)
 	if err := cmp.Or(err, ownErr, firstErr); err != nil {
 		return refusal{err}
 	}
 	l.Caller.move(own, parseEnviron(strings.Split(first, "\x00")))
 	l.Caller["SLURM_UMASK"] = strconv.FormatInt(int64(currentUmask()), 8)
-	err = m.run(0, remote.Request{Command: append([]string{Srun}, l.Words...), Environ: l.Caller.list(), Dir: dir}, os.Stdin)
-	if _, hasRun := errors.AsType[exitCode](err); hasRun {
-		return err
+	code, err := m.Run(0, remote.Request{Command: append([]string{Srun}, l.Words...), Environ: l.Caller.list(), Dir: dir}, os.Stdin)
+	if err != nil {
+		return refuse("run srun in %s on the job's first node: %w", dir, err)
 	}
-	return refuse("run srun in %s on the job's first node: %w", dir, err)
+	return exitCode(code)
 }

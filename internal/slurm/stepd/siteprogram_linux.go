@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"syscall"
+
+	"holdfast/internal/shell"
 )
 
 // handedOverPrefix starts the name of the variable that lets a site's program call ours. A link to holdfast does that too.
@@ -35,7 +37,7 @@ func findSitesProgram(name, search string) (program string, found bool) {
 		if isSameFile(dir, Dir+"/bin") || isSameFile(dir, "/usr/bin") {
 			continue
 		}
-		if program := findProgram(name, dir); program != name {
+		if program := shell.FindProgram(name, dir); program != name {
 			return program, !isSameFile(program, Program)
 		}
 	}

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"syscall"
 
+	"holdfast/internal/shell"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -51,8 +53,8 @@ func (l *launch) run(words []string) error {
 	if mask, isSet := Umask(l.Caller.lookup); isSet {
 		syscall.Umask(mask)
 	}
-	if self := job.membership(); self.rank > 0 {
-		return self.runSrunOnFirst(l)
+	if self := job.membership(); self.Rank > 0 {
+		return runSrunOnFirst(self, l)
 	}
 	s, env, err := l.read(job)
 	if err != nil {
@@ -168,16 +170,9 @@ func (s *step) enter(env environ) error {
 	}
 	s.command[0] = orInDirectory(s.command[0], cmp.Or(env["PATH"], s.callersPath))
 	if !env.has("PATH") {
-		s.command[0] = findProgram(s.command[0], s.callersPath)
+		s.command[0] = shell.FindProgram(s.command[0], s.callersPath)
 	}
 	return nil
-}
-
-// relayedSignals are those that srun passes on. SIGURG is Go's own.
-func relayedSignals() <-chan os.Signal {
-	signals := make(chan os.Signal, 16)
-	signal.Notify(signals, unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGABRT, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGTERM, unix.SIGXCPU)
-	return signals
 }
 
 func isTerminal(file *os.File) bool {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"holdfast/internal/gang"
 )
 
 // stepOptions are those of srun inside a job. Each has its spellings, and then "=" if it needs a value or "?" if it may have one.
@@ -85,7 +87,7 @@ type step struct {
 	warning string
 
 	// These are set once it has its turn.
-	job         membership
+	job         gang.Member
 	nodeNames   []string      // the job's
 	nodeID      int           // the index of this node's share, or -1
 	gpus        []string      // by local rank; see gpusOf

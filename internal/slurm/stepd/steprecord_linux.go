@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"holdfast/internal/shell"
 )
 
 // This file has how the start and the end of a step reach the node.
@@ -105,7 +107,7 @@ func (s *step) runInTerminal(env environ, files [3]*os.File) error {
 	_ = tell("relayed", pid)
 	s.status = statusOf(state)
 	err = labelled.await(leftoverPause)
-	if code := codeOf(state); code != 0 {
+	if code := shell.ExitCode(state); code != 0 {
 		return exitCode(code)
 	}
 	return err

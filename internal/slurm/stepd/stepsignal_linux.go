@@ -21,8 +21,8 @@ const noSuchStep = exitCode(NoSuchStepCode)
 
 // signalStep has the supervisor signal the tasks of one step.
 func signalStep(name string, step int) error {
-	if self := awaitMembership(); self.rank > 0 {
-		return self.signalStepOnFirst(name, step)
+	if self := awaitMembership(); self.Rank > 0 {
+		return signalStepOnFirst(self, name, step)
 	}
 	pipe, err := openTurnPipe()
 	if err != nil {
@@ -142,7 +142,7 @@ func cancelledStep(env environ, step int, node, cause string) string {
 // signalTasks signals the processes of a step, but not its srun.
 func (s *supervisor) signalTasks(t *turn, signal syscall.Signal) {
 	for _, share := range t.shares {
-		if share.Node != s.member.rank {
+		if share.Node != s.member.Rank {
 			s.tellMember(share.Node, fmt.Sprint("signal-tasks ", t.number, int(signal)))
 		}
 	}

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"holdfast/internal/gang"
 )
 
 const (
@@ -40,7 +42,7 @@ type supervisor struct {
 	session    session
 	sessionPID int // the process that has attached
 
-	member   membership
+	member   gang.Member
 	follower follower
 
 	stopping, requeued, cancelled bool
@@ -61,10 +63,10 @@ func supervise() (err error) {
 	}
 	s.node = readNodeLines(input)
 	s.member = s.env.membership()
-	s.steps = newStepQueue(s.resources(s.env), s.member.size)
+	s.steps = newStepQueue(s.resources(s.env), s.member.Size)
 	if err := s.start(); err != nil {
 		s.report("%v", err)
-		if s.member.rank == 0 {
+		if s.member.Rank == 0 {
 			s.collectOutcomes(terms) // so that the followers stop at once
 		}
 		return exitCode(1)
@@ -77,14 +79,14 @@ func supervise() (err error) {
 		case record := <-s.node.records:
 			s.followRecord(record)
 		case <-terms:
-			if s.member.rank > 0 {
+			if s.member.Rank > 0 {
 				s.stopFollower()
 			} else {
 				s.terminate(s.ask(AskStop))
 			}
 		}
 	}
-	if s.member.rank > 0 {
+	if s.member.Rank > 0 {
 		return s.follower.verdict()
 	}
 	return s.verdict(terms)
@@ -110,7 +112,7 @@ func (s *supervisor) start() (err error) {
 		return err
 	}
 	switch {
-	case s.member.rank > 0:
+	case s.member.Rank > 0:
 	case s.Interactive:
 		s.awaitSession()
 	default:
@@ -233,7 +235,7 @@ func (s *supervisor) serve(verb, argument string) {
 	case "finish":
 		s.done = true
 	default:
-		if s.member.rank > 0 {
+		if s.member.Rank > 0 {
 			s.serveFollower(verb, argument)
 		} else {
 			s.serveSession(verb, argument)
@@ -333,7 +335,7 @@ func (s *supervisor) verdict(terms <-chan os.Signal) exitCode {
 	outcomes, killed := s.collectOutcomes(terms), false
 	for rank, outcome := range outcomes {
 		node := ""
-		if s.member.size > 1 {
+		if s.member.Size > 1 {
 			node = s.env.nodeNames()[rank] + ": "
 		}
 		if outcome.Limits != "" {

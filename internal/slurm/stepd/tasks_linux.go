@@ -7,6 +7,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"holdfast/internal/shell"
 )
 
 // order is what srun asks of a node's tasks.
@@ -90,7 +92,7 @@ func (s *step) runTasks(l *launch, env environ) error {
 			g.pmi.tasks[rank] = pmiResponses{node, rank}
 		}
 	}
-	signals := relayedSignals()
+	signals := shell.RelayedSignals()
 	if s.nodeID >= 0 {
 		if err := local.start(env); err != nil {
 			return err
@@ -147,7 +149,7 @@ func (g *taskGroup) take(node string, r report) {
 		g.stopFor(g.pmi.serve(r.Rank, r.Request))
 	case taskEnded:
 		g.status, g.outOfMemory = max(g.status, statusOf(r.Status)), g.outOfMemory || r.OutOfMemory
-		g.taskEnded(node, r.Rank, codeOf(r.Status))
+		g.taskEnded(node, r.Rank, shell.ExitCode(r.Status))
 	}
 }
 

@@ -35,7 +35,7 @@ type taskStreams struct {
 }
 
 func newTaskStreams(s *step) *taskStreams {
-	return &taskStreams{unbuffered: s.given.has("unbuffered"), single: s.tasks == 1, relayed: s.job.rank > 0}
+	return &taskStreams{unbuffered: s.given.has("unbuffered"), single: s.tasks == 1, relayed: s.job.Rank > 0}
 }
 
 // open opens every file before a task starts, so that none empties what another has written.

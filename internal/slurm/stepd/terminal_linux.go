@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"holdfast/internal/shell"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -36,7 +38,7 @@ func (s *step) runInRemoteTerminal(l *launch) error {
 	}
 	t.launch.Terminal = &terminalSettings{*modes, *sizeOfTerminal()}
 	t.streams.Stdin, t.streams.Stdout, t.streams.Stderr = os.Stdin, os.Stdout, os.Stderr
-	signals, resizes := relayedSignals(), make(chan os.Signal, 1)
+	signals, resizes := shell.RelayedSignals(), make(chan os.Signal, 1)
 	signal.Notify(resizes, syscall.SIGWINCH)
 	go func() {
 		for {
@@ -61,7 +63,7 @@ func (s *step) runInRemoteTerminal(l *launch) error {
 		status, s.status, s.outOfMemory = r.Status, statusOf(r.Status), r.OutOfMemory
 	})
 	_ = unix.IoctlSetTermios(syscall.Stdin, unix.TCSETS, modes) // it fails only after a hangup
-	return cmp.Or(err, error(exitCode(codeOf(status))))
+	return cmp.Or(err, error(exitCode(shell.ExitCode(status))))
 }
 
 // terminalTask is the task's end.

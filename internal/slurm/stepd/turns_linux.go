@@ -41,7 +41,7 @@ func (s *supervisor) addStep(pid int) {
 	t, caller := &turn{pid: pid}, parseEnviron(variables)
 	s.sruns[pid] = t
 	// An invalid step starts at once, and reports that itself. So does one on another node, which then calls srun on the first.
-	if step, err := s.parseStep(words, caller, s.env); err == nil && s.member.rank == 0 {
+	if step, err := s.parseStep(words, caller, s.env); err == nil && s.member.Rank == 0 {
 		t.describe(step, caller)
 	}
 	due := s.steps.add(t)

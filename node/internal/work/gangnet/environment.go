@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"holdfast/client"
-	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/gang"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/sandbox"
 )
@@ -29,14 +29,14 @@ const openMPIHosts, hydraHosts = "openmpi-hosts", "hydra-hosts"
 // mpiVariables point each mpirun at the remote shell and its host file.
 var mpiVariables = [][2]string{
 	// Open MPI 4
-	{"OMPI_MCA_plm_rsh_agent", stepd.RshProgram},
+	{"OMPI_MCA_plm_rsh_agent", gang.RshProgram},
 	{"OMPI_MCA_orte_default_hostfile", sandbox.MemberDir + "/" + openMPIHosts},
 	// Open MPI 5
-	{"PRTE_MCA_plm_ssh_agent", stepd.RshProgram},
+	{"PRTE_MCA_plm_ssh_agent", gang.RshProgram},
 	{"PRTE_MCA_prte_default_hostfile", sandbox.MemberDir + "/" + openMPIHosts},
 	// MPICH
 	{"HYDRA_LAUNCHER", "ssh"},
-	{"HYDRA_LAUNCHER_EXEC", stepd.RshProgram},
+	{"HYDRA_LAUNCHER_EXEC", gang.RshProgram},
 	{"HYDRA_HOST_FILE", sandbox.MemberDir + "/" + hydraHosts},
 }
 
@@ -47,7 +47,7 @@ func hostsOf(a *attempt.Attempt, places []place) (hosts []sandbox.MemberHost) {
 		uses[place.Name]++
 	}
 	for rank, place := range places {
-		host := sandbox.MemberHost{Address: netip.AddrFrom4(stepd.MemberAddress(rank))}
+		host := sandbox.MemberHost{Address: netip.AddrFrom4(gang.MemberAddress(rank))}
 		if a.Spec.Slurm != nil && uses[place.Name] == 1 {
 			host.Names = []string{place.Name}
 		}
@@ -60,8 +60,8 @@ func hostsOf(a *attempt.Attempt, places []place) (hosts []sandbox.MemberHost) {
 // setVariables needs Sandbox.Member.
 func setVariables(a *attempt.Attempt) {
 	member := a.Sandbox.Member
-	a.SetEnv(stepd.RankVariable, strconv.Itoa(member.Rank))
-	a.SetEnv(stepd.GangSizeVariable, strconv.Itoa(len(member.Hosts)))
+	a.SetEnv(gang.RankVariable, strconv.Itoa(member.Rank))
+	a.SetEnv(gang.SizeVariable, strconv.Itoa(len(member.Hosts)))
 	if a.Sandbox.Proxy == nil {
 		return
 	}
@@ -98,8 +98,8 @@ func addRemoteShell(a *attempt.Attempt) {
 		files[hydraHosts] += fmt.Sprintf("%s:%d\n", client.MemberName(rank), slots)
 	}
 	a.Sandbox.Member.Files = files
-	a.Sandbox.Program = stepd.RshProgram
-	a.SetEnv(stepd.RshVariable, stepd.RshProgram)
+	a.Sandbox.Program = gang.RshProgram
+	a.SetEnv(gang.RshVariable, gang.RshProgram)
 	for _, variable := range mpiVariables {
 		if _, chosen := lookUp(a.Spec.Env, variable[0]); !chosen {
 			a.SetEnv(variable[0], variable[1])
@@ -110,7 +110,7 @@ func addRemoteShell(a *attempt.Attempt) {
 	ctx, cancel := context.WithCancel(context.Background()) // it ends with its sandbox
 	a.OnStart(func(instance sandbox.Instance) {
 		if host, native := instance.(sandbox.Host); native {
-			command := sandbox.Command{Command: stepd.ListenerCommand, Env: a.Sandbox.Env, WorkDir: a.Sandbox.WorkDir, NoStdin: true}
+			command := sandbox.Command{Command: gang.ListenerCommand, Env: a.Sandbox.Env, WorkDir: a.Sandbox.WorkDir, NoStdin: true}
 			listener.Go(func() { runListener(ctx, a, host, command) })
 		}
 	})

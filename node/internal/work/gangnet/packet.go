@@ -4,7 +4,7 @@ import (
 	"bufio"
 	"encoding/binary"
 
-	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/gang"
 )
 
 const (
@@ -30,8 +30,8 @@ func ranksOf(packet []byte, size int) (from, to int, valid bool) {
 }
 
 func rankOf(addr [4]byte, size int) (rank int, known bool) {
-	rank = int(addr[3]) - int(stepd.MemberAddress(0)[3])
-	return rank, rank >= 0 && rank < size && addr == stepd.MemberAddress(rank)
+	rank = int(addr[3]) - int(gang.MemberAddress(0)[3])
+	return rank, rank >= 0 && rank < size && addr == gang.MemberAddress(rank)
 }
 
 func appendFrame(frames, packet []byte) []byte {

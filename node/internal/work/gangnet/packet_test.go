@@ -8,11 +8,11 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/gang"
 )
 
 func packetOf(from, to int, payload string) []byte {
-	source, destination := stepd.MemberAddress(from), stepd.MemberAddress(to)
+	source, destination := gang.MemberAddress(from), gang.MemberAddress(to)
 	packet := slices.Concat(make([]byte, ipSource), source[:], destination[:], []byte(payload))
 	packet[0] = ipWithoutOptions
 	binary.BigEndian.PutUint16(packet[ipTotalLength:], uint16(len(packet)))

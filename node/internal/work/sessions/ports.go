@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/internal/slurm/stepd"
+	"holdfast/internal/gang"
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/sandbox"
 )
@@ -42,7 +42,7 @@ func (in *target) checkPort(port uint16) error {
 	case member == nil:
 	case member.Rank != 0:
 		return fmt.Errorf("a gang takes connections only at member 0: use task %s", in.Spec.Shape.Gang.First)
-	case port == stepd.ListenerPort:
+	case port == gang.ListenerPort:
 		return fmt.Errorf("port %d is the gang's remote shell, which only its own members may use", port)
 	}
 	return nil

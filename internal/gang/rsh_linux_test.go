@@ -1,4 +1,4 @@
-package stepd
+package gang
 
 import (
 	"fmt"
@@ -30,7 +30,7 @@ func TestRshFindsAMember(t *testing.T) {
 		"member-0": 0, "member-2": 2, "198.19.255.3": 2, "GPU": 1, "gpu.a.example": 0, "cpu": 2, "localhost": 1, "127.0.0.1": 1,
 		"member-3": -1, "198.19.255.4": -1, "db": -1, "old": -1,
 	} {
-		got, err := membership{rank: 1, size: 3}.find(host, testHosts)
+		got, err := Member{Rank: 1, Size: 3}.find(host, testHosts)
 		if err != nil {
 			got = -1
 		}
@@ -47,7 +47,7 @@ func FuzzRsh(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if rank, _ := (membership{size: 3}).find(call.host, hosts); rank < 0 || rank > 2 {
+		if rank, _ := (Member{Size: 3}).find(call.host, hosts); rank < 0 || rank > 2 {
 			t.Errorf("got member %d", rank)
 		}
 	})

@@ -1,9 +1,9 @@
-package stepd
+package gang
 
 // The variables by which a gang's member knows its place.
 const (
-	RankVariable     = "HOLDFAST_RANK"
-	GangSizeVariable = "HOLDFAST_GANG_SIZE"
+	RankVariable = "HOLDFAST_RANK"
+	SizeVariable = "HOLDFAST_GANG_SIZE"
 	// RshVariable names the program that runs a command in another member, as ssh would.
 	RshVariable = "HOLDFAST_RSH"
 )
@@ -17,9 +17,9 @@ func MemberAddress(rank int) [4]byte { return [4]byte{198, 19, 255, byte(rank + 
 // RshProgram is the value of RshVariable: `$HOLDFAST_RSH member-1 COMMAND...` behaves like ssh. It also takes
 // a member's address, or any name that /etc/hosts gives to one.
 //
-// A member needs Sandbox.Program set to RshProgram, the variables RankVariable and GangSizeVariable, and a running
-// ListenerCommand. It needs no writable directory and no shell. A Slurm job needs only the two variables:
-// its supervisor is the listener, and sets RshVariable to a path of its own.
+// A member needs Sandbox.Program set to RshProgram, the variables RankVariable and SizeVariable, and a running
+// ListenerCommand. It needs no writable directory and no shell. A command that calls Member.Listen itself
+// needs only the two variables, and sets RshVariable to a link with the same last part.
 const RshProgram = "/run/holdfast-rsh"
 
 // ListenerCommand serves the other members until it is killed. Run it beside the member's command, with that

@@ -1,22 +1,20 @@
-package stepd
+package gang
 
 import (
 	"cmp"
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
-	"time"
 
 	"holdfast/internal/gang/remote"
+	"holdfast/internal/shell"
 )
 
 const (
-	// listenerTimeout is how long another member has to start its listener. All members start at about the same time.
-	listenerTimeout = time.Minute
 	// rshErrorCode is ssh's after a failure of its own.
 	rshErrorCode = 255
 
@@ -24,91 +22,56 @@ const (
 	ignoredSSHFlags, ignoredSSHOptions = "46ACKTXYakqtvxy", "BEFIbceilmop"
 )
 
-// membership is a member's place in its gang.
-type membership struct{ rank, size int }
-
-// membership returns a gang of one outside any gang.
-func (e environ) membership() membership {
-	return membership{number(e[RankVariable]), max(1, number(e[GangSizeVariable]))}
-}
-
-func (m membership) listen() (*remote.Listener, error) {
-	listener, err := remote.Listen(remote.Address{IP: MemberAddress(m.rank), Port: ListenerPort})
+func init() {
+	name := path.Base(RshProgram) // Open MPI passes only the last part
+	if len(os.Args) == 0 || path.Base(os.Args[0]) != name {
+		return
+	}
+	code, err := runRsh(os.Args[1:])
 	if err != nil {
-		return nil, fmt.Errorf("listen for the other members on port %d: %w", ListenerPort, err)
+		fmt.Fprintf(os.Stderr, "%s: error: %v\n", name, err)
+		code = rshErrorCode
 	}
-	return listener, nil
-}
-
-func (m membership) dial(rank int) (*os.File, error) {
-	conn, err := remote.Dial(MemberAddress(m.rank), remote.Address{IP: MemberAddress(rank), Port: ListenerPort}, listenerTimeout)
-	if err != nil {
-		return nil, fmt.Errorf("connect to member %d, which may have ended: %w", rank, err)
-	}
-	return conn, nil
-}
-
-// run lets a command in another member take this process's place: it gets its output and its signals, and gives it its exit code.
-func (m membership) run(rank int, request remote.Request, input *os.File) error {
-	streams := remote.Streams{Stdout: os.Stdout, Stderr: os.Stderr}
-	if input != nil {
-		streams.Stdin = input
-	}
-	conn, err := m.dial(rank)
-	if err != nil {
-		return err
-	}
-	signals := relayedSignals()
-	command := remote.Start(conn, request, streams)
-	go func() {
-		for received := range signals {
-			command.Signal(received.(syscall.Signal))
-		}
-	}()
-	status, err := command.Wait()
-	if err != nil {
-		return fmt.Errorf("member %d: %w", rank, err)
-	}
-	return exitCode(codeOf(status))
+	os.Exit(code)
 }
 
 // runRsh is RshProgram and ListenerCommand.
-func runRsh(args []string) error {
-	errorCode = rshErrorCode
-	env := parseEnviron(os.Environ())
+func runRsh(args []string) (code int, _ error) {
 	if slices.Equal(args, []string{listenOption}) {
-		listener, err := env.membership().listen()
+		listener, err := MemberOf(os.LookupEnv).Listen()
 		if err == nil {
 			listener.Serve(os.Environ(), nil)
 		}
-		return err
+		return 0, err
 	}
 	call, err := parseRsh(args)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	hosts := readHosts()
-	self := ownMembership(env, hosts)
+	self := ownMember(hosts)
 	rank, err := self.find(call.host, hosts)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	input := os.Stdin
 	if call.noInput {
 		input = nil
 	}
-	return self.run(rank, remote.Request{Command: inShell(call.command, env["PATH"])}, input)
+	return self.Run(rank, remote.Request{Command: inShell(call.command, os.Getenv("PATH"))}, input)
 }
 
-// ownMembership also works for a caller that has cleared its variables.
-func ownMembership(env environ, hosts string) membership {
-	if env.has(RankVariable) && env.has(GangSizeVariable) {
-		return env.membership()
+// ownMember also works for a caller that has cleared its variables.
+func ownMember(hosts string) Member {
+	_, hasRank := os.LookupEnv(RankVariable)
+	_, hasSize := os.LookupEnv(SizeVariable)
+	if hasRank && hasSize {
+		return MemberOf(os.LookupEnv)
 	}
 	const anySize = 254
-	self := membership{size: anySize}
+	self := Member{Size: anySize}
 	name, _ := os.Hostname()
-	self.rank, _ = self.find(name, hosts) // with a wrong one, no connection can be made
+	self.Rank, _ = self.find(name, hosts) // with a wrong one, no connection can be made
 	return self
 }
 
@@ -157,17 +120,17 @@ func parseRsh(args []string) (call rshCall, _ error) {
 }
 
 // find returns the rank of the member that a host stands for, given the text of /etc/hosts.
-func (m membership) find(host, hosts string) (int, error) {
+func (m Member) find(host, hosts string) (int, error) {
 	address := cmp.Or(lookUpHost(host, hosts), host)
 	if host == "localhost" || strings.HasPrefix(address, "127.") || address == "::1" {
-		return m.rank, nil
+		return m.Rank, nil
 	}
-	for rank := range m.size {
-		if host == memberName(rank) || address == addressText(rank) {
+	for rank := range m.Size {
+		if host == memberName(rank) || address == AddressText(rank) {
 			return rank, nil
 		}
 	}
-	return 0, fmt.Errorf("%s is not a member of this gang: want member-0 to member-%d", host, m.size-1)
+	return 0, fmt.Errorf("%s is not a member of this gang: want member-0 to member-%d", host, m.Size-1)
 }
 
 func readHosts() string {
@@ -177,21 +140,22 @@ func readHosts() string {
 
 func memberName(rank int) string { return "member-" + strconv.Itoa(rank) }
 
-// hostNames returns the first name of each member in the text of /etc/hosts.
-func (m membership) hostNames(hosts string) (names []string) {
+// HostNames returns the first name of each member in /etc/hosts.
+func (m Member) HostNames() (names []string) {
 	byAddress := map[string]string{}
-	for line := range strings.Lines(hosts) {
+	for line := range strings.Lines(readHosts()) {
 		if fields := strings.Fields(line); len(fields) > 1 {
 			byAddress[fields[0]] = fields[1]
 		}
 	}
-	for rank := range m.size {
-		names = append(names, cmp.Or(byAddress[addressText(rank)], memberName(rank)))
+	for rank := range m.Size {
+		names = append(names, cmp.Or(byAddress[AddressText(rank)], memberName(rank)))
 	}
 	return names
 }
 
-func addressText(rank int) string {
+// AddressText returns MemberAddress as text.
+func AddressText(rank int) string {
 	ip := MemberAddress(rank)
 	return fmt.Sprintf("%d.%d.%d.%d", ip[0], ip[1], ip[2], ip[3])
 }
@@ -216,15 +180,15 @@ func lookUpHost(host, hosts string) (address string) {
 // inShell joins words into one line for a shell, as ssh does. Without any, the shell reads its input.
 // All members have the same image. If that has no shell, the words are the command itself.
 func inShell(words []string, search string) []string {
-	shell := findProgram("bash", "/bin:/usr/bin")
-	if shell == "bash" {
-		shell = "/bin/sh"
+	program := shell.FindProgram("bash", "/bin:/usr/bin")
+	if program == "bash" {
+		program = "/bin/sh"
 	}
 	if len(words) == 0 {
-		return []string{shell}
+		return []string{program}
 	}
-	if _, err := os.Stat(shell); err != nil {
-		return append([]string{findProgram(words[0], search)}, words[1:]...)
+	if _, err := os.Stat(program); err != nil {
+		return append([]string{shell.FindProgram(words[0], search)}, words[1:]...)
 	}
-	return []string{shell, "-c", strings.Join(words, " ")}
+	return []string{program, "-c", strings.Join(words, " ")}
 }
