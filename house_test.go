@@ -194,8 +194,51 @@ func cliImportProblem(from, to string) string {
 	return "commands share code through cli, clispec or taskio"
 }
 
+// sharedGroups are the packages in internal, from the bottom up. A package may import those of its own
+// group and of the groups below. The SDK may import the first group, and only the last may import the SDK.
+var sharedGroups = [][]string{
+	{
+		"atomicfile", "bucket", "bulkcopy", "digestcache", "frames", "lazyregexp", "poll", "private", "safetar", "sealed",
+		"shell", "spool", "stall", "strictjson", "suggest", "textfile", "units", "unixsock",
+	},
+	{"gang"},
+	{"slurm/stepd"},
+	{
+		"backup", "clienttest", "cromwell", "deploy", "imagebuild", "jobfile", "sftpserver", "slurm/translate",
+		"snakemake", "sshpool",
+	},
+}
+
+// sharedGroupOf returns the index in sharedGroups of a directory in internal, or -1.
+func sharedGroupOf(dir string) int {
+	contains := func(name string) bool { return strings.HasPrefix(dir+"/", "internal/"+name+"/") }
+	return slices.IndexFunc(sharedGroups, func(group []string) bool { return slices.ContainsFunc(group, contains) })
+}
+
+// sharedImportProblem is importProblem for an import within internal, or between it and client.
+func sharedImportProblem(from, to string) string {
+	own, other := sharedGroupOf(from), sharedGroupOf(to)
+	switch {
+	case strings.HasPrefix(from, "client") && other > 0:
+		return "the SDK imports only the first group of internal"
+	case to == "client" && own < len(sharedGroups)-1:
+		return "only the last group of internal may import the SDK"
+	case own >= 0 && other > own:
+		return "imports a higher group of internal"
+	}
+	return ""
+}
+
+func TestEverySharedPackageHasAGroup(t *testing.T) {
+	eachGoFile(t, func(file string, _ []byte) {
+		if strings.HasPrefix(file, "internal/") && sharedGroupOf(path.Dir(file)) < 0 {
+			t.Errorf("%s is in none of sharedGroups: see docs/architecture.md#shared-packages", file)
+		}
+	})
+}
+
 // testHelpers may be imported by any test.
-var testHelpers = []string{"chaos/docs", "chaos/suite", "internal/poll", "node/nodetest", cliPackages + "runner"}
+var testHelpers = []string{"chaos/docs", "chaos/suite", "internal/clienttest", "internal/poll", "node/nodetest", cliPackages + "runner"}
 
 // importProblem says why a file of folder from may not import folder to, or
 // nothing. Both are relative to the module.
@@ -217,6 +260,8 @@ func importProblem(from, to string) string {
 		return apiImportProblem(from, to)
 	case strings.HasPrefix(from, cliPackages) && strings.HasPrefix(to, cliPackages):
 		return cliImportProblem(from, to)
+	case room == "internal" && (target == "internal" || target == "client"), room == "client" && target == "internal":
+		return sharedImportProblem(from, to)
 	case room == target:
 		return ""
 	}
@@ -304,6 +349,15 @@ func TestImportProblem(t *testing.T) {
 		{"chaos", "node", false},
 		{"chaos", "transport/faults", true},
 		{"chaos", "transport", false},
+		{"internal/slurm/stepd", "internal/gang/remote", true},
+		{"internal/gang", "internal/slurm/stepd", false},
+		{"internal/gang/remote", "internal/slurm/translate", false},
+		{"internal/jobfile", "client", true},
+		{"internal/units", "client", false},
+		{"internal/jobfile", "fsm", false},
+		{"client", "internal/units", true},
+		{"client/blob", "internal/gang", false},
+		{"sandbox", "internal/gang", false},
 		{"attic", "fsm", false},
 	} {
 		if got := importProblem(c.from, c.to); (got == "") != c.ok {
@@ -315,7 +369,7 @@ func TestImportProblem(t *testing.T) {
 // Routes, commands, spec fields and features are listed, and not switched on by an import.
 func TestNothingRegistersInInit(t *testing.T) {
 	eachGoFile(t, func(file string, src []byte) {
-		listed := strings.HasPrefix(file, "cmd/") || strings.HasPrefix(file, nodePackages)
+		listed := strings.HasPrefix(file, "cmd/") || sharedGroupOf(path.Dir(file)) == len(sharedGroups)-1 || strings.HasPrefix(file, nodePackages)
 		if listed && !strings.HasSuffix(file, "_test.go") && bytes.Contains(src, []byte("\nfunc init()")) {
 			t.Errorf("%s has an init function: add routes in its package's Register, commands in main.go, spec fields in taskspec/fields.go, and the rest in node/features.go", file)
 		}

@@ -2,13 +2,11 @@
 // client that talks to any node of a cluster, retries safely by request ID and
 // fails over between addresses.
 //
-// [Client] speaks the HTTP API. [Fast] submits over a pipelined QUIC RPC, whose
-// wire is package frames. Package sealed is the file format for snapshots, and
-// clienttest a cluster's API in memory for tests.
+// [Client] speaks the HTTP API. [Fast] submits over a pipelined QUIC RPC.
 //
 // The public Go API is this package and [holdfast/client/blob]. Programs that follow the
 // manual keep working, and the changelog lists every other change to the two. All other
-// packages of the module, also those below client, may change in any release.
+// packages of the module may change in any release.
 //
 // Invariants:
 //

@@ -7,7 +7,7 @@
 //
 // main.go lists the commands. Each group of them is a package in internal whose name
 // ends in "cmd", and internal/cli has what they all need. What a library could hold is
-// in client and node. Rules that the commands share:
+// in client, node and the top-level internal. Rules that the commands share:
 //
 //   - stdout carries what was asked for, stderr everything else. --json prints
 //     one document, or one per line where there can be many.
