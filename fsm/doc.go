@@ -180,7 +180,7 @@
 //
 //   - Take unused section and command numbers below 200; the rest are for tests. A duplicate panics at
 //     startup. Never reuse a released number or CBOR key.
-//   - Add WidgetLevel = 14 to levels.go: that is the first level that no release has shipped. Until the
+//   - Add WidgetLevel = 15 to levels.go: that is the first level that no release has shipped. Until the
 //     cluster reaches it, nodes refuse the command and name the nodes to upgrade. An older command must
 //     not write to the table before then. A field added to an older command needs omitempty and a
 //     featureLevel method on the body (see DefineCommand).

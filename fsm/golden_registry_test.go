@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	releasedLevel   = 13  // golden files up to this level are never written again
+	releasedLevel   = 14  // golden files up to this level are never written again
 	firstTestNumber = 200 // of the commands and tables that tests define
 )
 

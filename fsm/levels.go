@@ -6,13 +6,13 @@ package fsm
 // which it does only when every node has registered with that level.
 const (
 	BaseFeatureLevel = 1
-	FeatureLevel     = 14
+	FeatureLevel     = 15
 )
 
 // FloorLevel is the feature level of the previous release. A node serves only a cluster that has
 // reached it, so code outside this package checks no level up to it. The checks here stay: servers
 // replay the log from different snapshots, and must decide each old command as it was decided then.
-const FloorLevel = 13
+const FloorLevel = 14
 
 // levelIf returns the level of a field that is set, for a featureLevel method.
 func levelIf(set bool, level uint32) uint32 {
@@ -336,65 +336,49 @@ const (
 	warnedLossLevel = 13
 )
 
-// Level 14, which no release has shipped.
+// Level 14.
+const (
+	// boundGraceLevel is the feature level from which a schedule's grace counts against Quota.MaxTimeout.
+	boundGraceLevel = 14
+	// EarlyLevel is the feature level of early tasks, and of Shape.Unbatched.
+	EarlyLevel = 14
+	// FinishingLevel is the feature level of RegisterFinishing.
+	FinishingLevel = 14
+	// GangLevel is the feature level of Shape.Gang.
+	GangLevel = 14
+	// HeldWorkLevel is the feature level of Holds. A whole restore needs it.
+	HeldWorkLevel = 14
+	// LateStepLevel is the feature level of StepPlan.Late.
+	LateStepLevel = 14
+	// ParentPathsLevel is the feature level of Spec.ParentPaths.
+	ParentPathsLevel = 14
+	// PartialRestoreLevel is the feature level from which single things can be restored from a backup.
+	PartialRestoreLevel = 14
+	// ProcessStakeLevel is the feature level of ProcessStake, and from which a loss fails a call by default.
+	ProcessStakeLevel = 14
+	// ProgramsLevel is the feature level of AttemptResult.Programs.
+	ProgramsLevel = 14
+	// raiseToFloorLevel is the feature level of the release that added CmdRaiseToFloor.
+	raiseToFloorLevel = 14
+	// RefusedIdentityLevel is the feature level from which a deleted user's identity at a provider is refused.
+	RefusedIdentityLevel = 14
+	// ResumableExecLevel is the feature level from which every worker keeps the command of an srun whose server has stopped.
+	ResumableExecLevel = 14
+	// retiredTenantLevel is the feature level from which deleting a namespace changes the policy.
+	retiredTenantLevel = 14
+	// RetryStateLevel is the feature level from which a retry passes on checkpoints, and pins volumes.
+	RetryStateLevel = 14
+	// ReuseSearchLevel is the feature level from which a job can reuse several others.
+	ReuseSearchLevel = 14
+	// RunOnceLevel is the feature level of Shape.RetryChosen, and from which a task that writes shared
+	// files has writerTolerance, and runs again after a loss only if its owner has allowed that.
+	RunOnceLevel = 14
+	// ServiceStepLevel is the feature level of the steps that serve others.
+	ServiceStepLevel = 14
+	// StepLimitLevel is the feature level of SrunStep.LimitMinutes and SrunStep.TimedOut.
+	StepLimitLevel = 14
+	// SuspensionLevel is the feature level from which keys are suspended when their issuers lose access.
+	SuspensionLevel = 14
+)
 
-// HeldWorkLevel is the feature level of Holds. A whole restore needs it.
-const HeldWorkLevel = 14
-
-// StepLimitLevel is the feature level of SrunStep.LimitMinutes and SrunStep.TimedOut.
-const StepLimitLevel = 14
-
-// ResumableExecLevel is the feature level from which every worker keeps the command of an srun whose server has stopped.
-const ResumableExecLevel = 14
-
-// raiseToFloorLevel is the feature level of the release that added CmdRaiseToFloor.
-const raiseToFloorLevel = 14
-
-// RunOnceLevel is the feature level of Shape.RetryChosen, and from which a task that writes shared
-// files has writerTolerance, and runs again after a loss only if its owner has allowed that.
-const RunOnceLevel = 14
-
-// retiredTenantLevel is the feature level from which deleting a namespace changes the policy.
-const retiredTenantLevel = 14
-
-// boundGraceLevel is the feature level from which a schedule's grace counts against Quota.MaxTimeout.
-const boundGraceLevel = 14
-
-// FinishingLevel is the feature level of RegisterFinishing.
-const FinishingLevel = 14
-
-// SuspensionLevel is the feature level from which keys are suspended when their issuers lose access.
-const SuspensionLevel = 14
-
-// RefusedIdentityLevel is the feature level from which a deleted user's identity at a provider is refused.
-const RefusedIdentityLevel = 14
-
-// ProgramsLevel is the feature level of AttemptResult.Programs.
-const ProgramsLevel = 14
-
-// ServiceStepLevel is the feature level of the steps that serve others.
-const ServiceStepLevel = 14
-
-// RetryStateLevel is the feature level from which a retry passes on checkpoints, and pins volumes.
-const RetryStateLevel = 14
-
-// ProcessStakeLevel is the feature level of ProcessStake, and from which a loss fails a call by default.
-const ProcessStakeLevel = 14
-
-// ParentPathsLevel is the feature level of Spec.ParentPaths.
-const ParentPathsLevel = 14
-
-// PartialRestoreLevel is the feature level from which single things can be restored from a backup.
-const PartialRestoreLevel = 14
-
-// LateStepLevel is the feature level of StepPlan.Late.
-const LateStepLevel = 14
-
-// ReuseSearchLevel is the feature level from which a job can reuse several others.
-const ReuseSearchLevel = 14
-
-// GangLevel is the feature level of Shape.Gang.
-const GangLevel = 14
-
-// EarlyLevel is the feature level of early tasks, and of Shape.Unbatched.
-const EarlyLevel = 14
+// Level 15, which no release has shipped.

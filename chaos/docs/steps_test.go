@@ -8,19 +8,4 @@ type step struct {
 }
 
 // upgradeSteps are applied in this order. See "The gate" in CONTRIBUTING.md.
-var upgradeSteps = []step{
-	{
-		entry: "A whole restore [needs a new cluster]",
-		file:  "docs/operate/backup.md",
-		old: `holdfast backup restore --dry-run --keep-revoked --keep-ended --key-file ~/hf/backup.key ~/hf/backups
-holdfast backup restore --yes --keep-revoked --keep-ended --key-file ~/hf/backup.key ~/hf/backups
-holdfast snapshot restore --yes --keep-revoked --keep-ended --key-file ~/hf/backup.key ~/hf/monday.hfsnap`,
-		new: "holdfast backup restore --dry-run --key-file ~/hf/backup.key ~/hf/backups",
-	},
-	{
-		entry: "Check the workspace and repeat the call, or run `holdfast workspace start` first.",
-		file:  "docs/agents/saves.md",
-		old:   "grep -q rolled_back; do sleep 0.5; done\n",
-		new:   "grep -q rolled_back; do sleep 0.5; done\nholdfast workspace exec notes -- true || true\n",
-	},
-}
+var upgradeSteps = []step{}

@@ -20,7 +20,7 @@ import (
 )
 
 // floorLevel is the feature level of the previous release, the only one that runs beside this build.
-const floorLevel = 13
+const floorLevel = 14
 
 // releasedCluster starts on a released version. A node that is marked as upgraded starts on this build.
 type releasedCluster struct {
@@ -235,6 +235,9 @@ func requirePreserved(t *testing.T, what string, before, after []any) {
 	}
 }
 
+// newClusterLevel is that of the first release whose whole restore needs a new cluster.
+const newClusterLevel = 14
+
 // guards P11
 func TestCompatStoredData(t *testing.T) {
 	suite.Mark(t, suite.Upgrade)
@@ -259,18 +262,18 @@ func storedData(t *testing.T, released string, level int) {
 	_, inSnapshot := old.populate("snapshot")
 	old.write("passphrase", "correct a$B9-c horse battery\n")
 	old.run("snapshot save --passphrase-file passphrase first.hfsnap")
-	old.run("snapshot restore --yes --passphrase-file passphrase first.hfsnap")
+	restore := "snapshot restore --yes --passphrase-file passphrase first.hfsnap"
+	if level >= newClusterLevel {
+		kill(t, n)
+		c = startReleased(t, ctx, released, cluster.Options{Nodes: 1})
+		n = c.Nodes[0]
+		old.login(c.Cluster)
+		restore += " --take-over"
+	}
+	old.run(restore)
 	finished, inLog := old.populate("log")
 	old.run("snapshot save --new-key-file backup.key second.hfsnap")
 	state := old.state()
-	if level == floorLevel {
-		restore := exec.CommandContext(ctx, program, "snapshot", "restore", "--yes", "--key-file", "backup.key", "second.hfsnap")
-		restore.Dir, restore.Env = old.home, []string{"HOME=" + old.home}
-		if out, err := restore.CombinedOutput(); err == nil || !strings.Contains(string(out), "servers of 0.13.0") {
-			t.Errorf("a restore into the released cluster: %v: %s", err, out)
-		}
-		current.run("backup take-over --yes")
-	}
 	kill(t, n)
 	if files, _ := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*")); len(files) == 0 {
 		t.Fatal("the released node wrote no snapshot")

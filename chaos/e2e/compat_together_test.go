@@ -217,7 +217,8 @@ func TestCompatNewNodeBesideOlderOnes(t *testing.T) {
 
 func newNodeBesideOlderOnes(t *testing.T, released string, level int) {
 	var opt cluster.Options
-	if level == floorLevel { // the previous release can be held below its own level
+	knowsFloor := level == floorLevel
+	if knowsFloor { // the previous release can be held below its own level
 		level--
 		opt.Dir = filepath.Join(scratch(t), "cluster")
 		loginOK(t, os.MkdirAll(filepath.Join(opt.Dir, "node1"), 0o700))
@@ -258,7 +259,7 @@ func newNodeBesideOlderOnes(t *testing.T, released string, level int) {
 	f.requireRefusal(servers[0], "delete that file")
 	loginOK(t, os.Remove(hold))
 
-	if len(workers) > 0 {
+	if len(workers) > 0 && !knowsFloor { // otherwise the worker can follow the new servers to the floor
 		t.Log("new servers find a worker that was forgotten")
 		f.startAs(true, servers[:2]...)
 		select {
@@ -271,8 +272,8 @@ func newNodeBesideOlderOnes(t *testing.T, released string, level int) {
 		case <-f.ctx.Done():
 			t.Fatal("the new servers go on beside an old worker")
 		}
-		kill(t, workers...)
 	}
+	kill(t, workers...)
 	f.startAs(true, f.Nodes...)
 	awaitNewLevel(t, f.ctx, f.Cluster)
 	for _, n := range f.Nodes {

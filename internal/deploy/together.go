@@ -15,7 +15,7 @@ import (
 // raised the level. Two marks on the servers let a later run go on: see facts.Paused and facts.Halting.
 
 // floorLevel is the feature level of the previous release, from which nodes are upgraded one at a time.
-const floorLevel = 13
+const floorLevel = 14
 
 // upgradesTogether reports whether the upgrade must stop the whole cluster, or has begun to.
 func (f *Fleet) upgradesTogether() bool {

@@ -14,7 +14,8 @@ import (
 	"holdfast/node/internal/lib/rpc"
 )
 
-// Method goes to any node: none -> whether it holds the feature level. A release without a floor lacks it.
+// Method goes to any node: none -> whether it holds the feature level. Releases before 0.14.0 lack it, so a node that
+// has it knows level 14. A higher floor needs another question.
 const Method = "floor"
 
 // ErrCannotUpgrade stops a node that must not raise the level, or cannot run beside the others.

@@ -53,10 +53,10 @@ func (f *Floor) Raise(ctx context.Context, l Leader) error {
 	return l.Commit(ctx, fsm.CmdRaiseToFloor, fsm.SetFeatureLevel{Level: fsm.FloorLevel})
 }
 
-// heldBy refuses a hold, which would promise a downgrade: the previous release cannot replay CmdRaiseToFloor.
+// heldBy refuses a hold, which would promise a downgrade: a release below the floor cannot follow CmdRaiseToFloor.
 func heldBy(who string) error {
 	return cannotUpgrade("%s has the file hold-feature-level, but there is no downgrade after an upgrade from below level %d: "+
-		"delete that file, or first upgrade to 0.13.0", who, fsm.FloorLevel)
+		"delete that file, or first upgrade to 0.14.0", who, fsm.FloorLevel)
 }
 
 // survey returns the nodes that have Method. It ends at the first one that lacks it, or holds the level.

@@ -33,7 +33,7 @@ func (f Dir) AllowedLevel(supported uint32) uint32 {
 // CheckLevelHold refuses a hold that this release cannot honour, because it would raise the level beyond it.
 func (f Dir) CheckLevelHold() error {
 	if level, held := f.heldLevel(); held && level < fsm.FloorLevel {
-		return fmt.Errorf("%s must contain a feature level of at least %[2]d, in plain digits. To keep a downgrade to 0.13.0 possible, write %[2]d to it. "+
+		return fmt.Errorf("%s must contain a feature level of at least %[2]d, in plain digits. To keep a downgrade to 0.14.0 possible, write %[2]d to it. "+
 			"A cluster below that level cannot be downgraded after this upgrade: make a backup and delete that file", f.LevelHold(), fsm.FloorLevel)
 	}
 	return nil

@@ -38,7 +38,7 @@
 //  1. client/task.go: add it to TaskSpec, with omitempty and a doc tag. Spec files, OpenAPI and all
 //     three transports now read it.
 //  2. fsm/spec_task.go: append it to Spec, or to Shape if the state machine or scheduler reads it. The
-//     level tag gives its feature level and API name: cbor:"80,keyasint,omitempty" level:"14,gpus".
+//     level tag gives its feature level and API name: cbor:"80,keyasint,omitempty" level:"15,gpus".
 //     Until every node knows that level, a spec that sets the field is refused with the names of the
 //     nodes to upgrade. Its default must be the zero value.
 //  3. This package: convert, admit and show it as secretrefs.go does, and list those functions in
