@@ -19,10 +19,8 @@ type ImageConfig struct {
 
 // WorkspaceImage describes the image of a workspace, for the architecture of its node.
 type WorkspaceImage struct {
-	Architecture     string      `json:"architecture"`
-	Config           ImageConfig `json:"config"`
-	BuildSupport     bool        `json:"build_support,omitempty" doc:"Always true; clients of 0.13.0 read it"`
-	BuildRootSupport bool        `json:"build_root_support,omitempty" doc:"Always true; clients of 0.13.0 read it"`
+	Architecture string      `json:"architecture"`
+	Config       ImageConfig `json:"config"`
 }
 
 // WorkspaceImage returns the configuration of a workspace's image.

@@ -52,9 +52,8 @@ type PartitionList struct {
 	Elastic     bool            `json:"elastic,omitempty" doc:"Further workers may be started on demand"`
 	HostAccount *HostAccount    `json:"host_account,omitempty" doc:"The caller's"`
 
-	Supervised bool              `json:"supervised,omitempty" doc:"Always true; clients of 0.13.0 read it"`
-	Offered    []string          `json:"offered,omitempty" doc:"For a caller with a host account, the shared directories that those nodes offer"`
-	Expiry     *CredentialExpiry `json:"expiry,omitempty" doc:"Of the caller's credential"`
+	Offered []string          `json:"offered,omitempty" doc:"For a caller with a host account, the shared directories that those nodes offer"`
+	Expiry  *CredentialExpiry `json:"expiry,omitempty" doc:"Of the caller's credential"`
 
 	Operator bool `json:"operator,omitempty" doc:"The caller may override jobs"`
 }

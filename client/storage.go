@@ -45,10 +45,7 @@ type UploadPlan struct {
 	Missing []string          `json:"missing,omitempty" doc:"Digests of the chunks to upload"`
 	Tickets map[string]string `json:"tickets" doc:"By digest; they exempt the rest of the transfer from the rate limit"`
 
-	ModTimes    bool         `json:"mod_times,omitempty" doc:"Always true; clients of 0.13.0 read it"`
 	InputLimits *InputLimits `json:"input_limits,omitempty" doc:"Tell whether a task's inputs will fit, before they are sent"`
-	InputParts  bool         `json:"input_parts,omitempty" doc:"Always true; clients of 0.13.0 read it"`
-	AnyNames    bool         `json:"any_names,omitempty" doc:"Always true; clients of 0.13.0 read it"`
 }
 
 // OutputList maps task IDs to tar archives of their declared outputs.

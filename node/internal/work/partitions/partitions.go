@@ -81,7 +81,7 @@ func check(p client.Partition) error {
 
 // List returns the partitions and their nodes.
 func List(state *fsm.State) client.PartitionList {
-	list := client.PartitionList{Nodes: []client.PartitionNode{}, Elastic: len(pools.All(state)) > 0, Supervised: true}
+	list := client.PartitionList{Nodes: []client.PartitionNode{}, Elastic: len(pools.All(state)) > 0}
 	for _, e := range setting.Get(state) {
 		list.Partitions = append(list.Partitions, e.partition())
 	}

@@ -138,7 +138,6 @@ func (b *blobRoutes) startUpload(ctx context.Context, c *core.Call, in *core.Bod
 	}
 	c.Target = fmt.Sprintf("%d blobs, %d new chunks", len(lists), len(missing))
 	plan := client.UploadPlan{Digests: digests, Missing: missing, Tickets: map[string]string{}, InputLimits: b.specs.InputLimits()}
-	plan.ModTimes, plan.InputParts, plan.AnyNames = true, true, true // clients of 0.13.0 ask
 	for _, digest := range slices.Concat(digests, missing) {
 		if plan.Tickets[digest], err = b.blobs.Ticket(ctx, c.Principal, digest); err != nil {
 			return nil, err

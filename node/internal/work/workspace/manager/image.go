@@ -85,7 +85,6 @@ func (m *Manager) Image(ctx context.Context, c *Request, name string) (*client.W
 	if err != nil {
 		return nil, err
 	}
-	image.BuildSupport, image.BuildRootSupport = true, true // a client of 0.13.0 limits its builds without them
 	return &image, nil
 }
 
