@@ -37,11 +37,7 @@ func (commands Commands) Run(ctx context.Context, a *cli.App, args []string) int
 	if errors.As(err, &silent) && silent.Err == nil || code == cli.ExitInterrupted && ctx.Err() != nil {
 		return code
 	}
-	message, older := explainOlderServer(c, err)
-	if !older {
-		message = err.Error()
-	}
-	fmt.Fprintf(a.Err, "%s %s\n", a.Paint(a.ErrTTY, cli.Red, "holdfast:"), cli.Clean(message))
+	fmt.Fprintf(a.Err, "%s %s\n", a.Paint(a.ErrTTY, cli.Red, "holdfast:"), cli.Clean(err.Error()))
 	if h := a.Hint(err); h != "" {
 		fmt.Fprintf(a.Err, "%s\n", h)
 	}
