@@ -331,7 +331,7 @@ lacks is copied. That repairs lost files, also in a cluster in use.
   holdfast backup restore --only user:alice,secret:default/DB --key-file backup.key /srv/backup
   holdfast backup restore --key-file backup.key /srv/backup
   holdfast backup restore --yes --take-over --key-file backup.key s3://backups/holdfast`,
-		PreRunE: func(*cobra.Command, []string) error { return flags.check() },
+		PreRunE: func(*cobra.Command, []string) error { return flags.only.check() },
 	}
 	withBackup(a, c, func(ctx context.Context, b *backup.Backup) error {
 		if contentOnly && flags.dryRun {

@@ -210,7 +210,7 @@ The whole file is verified first. On a terminal this asks; otherwise it needs
   holdfast snapshot restore --only secret:default/DB --as OLD_DB --key-file backup.key cluster.hfsnap
   holdfast snapshot restore --yes --take-over --key-file backup.key cluster.hfsnap`,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := flags.check(); err != nil {
+			if err := flags.only.check(); err != nil {
 				return err
 			}
 			if info, err := os.Stat(args[0]); err == nil && info.IsDir() {

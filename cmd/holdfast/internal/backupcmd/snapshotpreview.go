@@ -16,7 +16,6 @@ import (
 // restoreFlags are those of every command that restores the cluster's state.
 type restoreFlags struct {
 	yes, dryRun, takeOver bool
-	removedOption         bool
 	only                  onlyFlags
 	source                source // set once the backup is open
 }
@@ -26,18 +25,6 @@ func (r *restoreFlags) add(f *pflag.FlagSet) {
 	f.BoolVar(&r.dryRun, "dry-run", false, "show what would come back, and change nothing")
 	f.BoolVar(&r.takeOver, "take-over", false, "the original has stopped for good: run its work, and use its buckets and alert sinks")
 	r.only.add(f)
-	for _, name := range []string{"keep-revoked", "keep-ended"} {
-		f.BoolVar(&r.removedOption, name, false, "")
-		f.Lookup(name).Hidden = true
-	}
-}
-
-func (r *restoreFlags) check() error {
-	if r.removedOption {
-		return cli.Usagef("--keep-revoked and --keep-ended are gone, because a restore no longer changes what a cluster has. " +
-			"Bring single things back with --only, which --dry-run lists, or restore into a new cluster without them")
-	}
-	return r.only.check()
 }
 
 type dryRunReport struct {

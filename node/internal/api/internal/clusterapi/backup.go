@@ -91,10 +91,7 @@ func (b *backupRoutes) body(c *core.Call) io.Reader {
 	return http.MaxBytesReader(c.W, io.NopCloser(c.IdleBody(b.limits.StreamIdle)), c.Op.MaxBody)
 }
 
-func (b *backupRoutes) previewRestore(ctx context.Context, c *core.Call, in *RestoreParams) (*core.Reply[client.RestorePreview], error) {
-	if err := in.check(); err != nil {
-		return nil, err
-	}
+func (b *backupRoutes) previewRestore(ctx context.Context, c *core.Call, _ *struct{}) (*core.Reply[client.RestorePreview], error) {
 	release, err := takeTurn(ctx, b.previewing)
 	if err != nil {
 		return nil, err

@@ -125,29 +125,7 @@ func (s *Routes) saveSnapshot(ctx context.Context, c *core.Call, _ *struct{}) (*
 	return nil, nil
 }
 
-// RestoreParams are the former options of a restore and of its preview.
-type RestoreParams struct {
-	KeepRevoked bool `query:"keep_revoked" doc:"No longer exists, and is refused"`
-	KeepEnded   bool `query:"keep_ended" doc:"No longer exists, and is refused"`
-}
-
-func (p RestoreParams) check() error {
-	if p.KeepRevoked || p.KeepEnded {
-		return problem.New(client.CodeInvalid, "keep_revoked and keep_ended are gone, because a restore no longer changes a cluster in use: "+
-			"restore into a new cluster without them, or bring single things back with 'holdfast backup restore --only'")
-	}
-	return nil
-}
-
-type restoreInput struct {
-	core.Keyed
-	RestoreParams
-}
-
-func (s *Routes) restoreSnapshot(ctx context.Context, c *core.Call, in *restoreInput) (*core.Written, error) {
-	if err := in.check(); err != nil {
-		return nil, err
-	}
+func (s *Routes) restoreSnapshot(ctx context.Context, c *core.Call, _ *core.KeyedInput) (*core.Written, error) {
 	// The leader merges, and one of an earlier release would do so into a cluster in use.
 	if r := s.state.RequireLevel(fsm.HeldWorkLevel, "a whole restore"); r.Code != fsm.OK {
 		return nil, problem.FromResult(r)
