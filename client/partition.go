@@ -20,10 +20,9 @@ type Partition struct {
 	Preemptible  bool         `json:"preemptible,omitempty"`
 	Grace        Duration     `json:"grace,omitempty" doc:"Between SIGTERM and SIGKILL; default 30s"`
 
-	Tmp        string `json:"tmp,omitempty" example:"20GiB" doc:"Disk for the /tmp of a job without --tmp; default none, which keeps it in memory"`
-	TimeZone   string `json:"time_zone,omitempty" example:"Europe/Berlin" doc:"TZ of a job whose submitter exports none; default UTC"`
-	SlurmRules bool   `json:"slurm_rules,omitempty" doc:"Has no effect, and is always listed as true: every partition follows Slurm"`
-	Strict     bool   `json:"strict,omitempty" doc:"Like slurm_rules"`
+	Tmp      string `json:"tmp,omitempty" example:"20GiB" doc:"Disk for the /tmp of a job without --tmp; default none, which keeps it in memory"`
+	TimeZone string `json:"time_zone,omitempty" example:"Europe/Berlin" doc:"TZ of a job whose submitter exports none; default UTC"`
+	Strict   bool   `json:"strict,omitempty" doc:"Has no effect, and is listed as true because scontrol of 0.14.0 reads it"`
 
 	Containers bool  `json:"containers,omitempty" doc:"Its jobs may run Apptainer, and have fewer isolation layers"`
 	JobSocket  *bool `json:"job_socket,omitempty" doc:"Its jobs may list, submit and cancel Slurm jobs; default true if home is rw"`

@@ -115,7 +115,7 @@ func runSession() error {
 		return exitCode(reportError("srun", runSessionStep(command[1:], env)))
 	}
 	// An interactive shell ignores SIGTERM. This process does not, and its end hangs up the terminal.
-	// The srun of 0.13.0 may also name its command directly.
+	// A stored job of 0.13.0 may also name its command directly.
 	files, err := job.jobStreams().open(job)
 	if err != nil {
 		return err

@@ -47,7 +47,8 @@ func JoinedCommand(command []string, env map[string]string) []string {
 	return append([]string{"srun"}, CommandOf(packed)...)
 }
 
-// whenStarted runs one of Program's verbs once the supervisor is ready. One of 0.12.0 keeps no record, and lacks the verb.
+// whenStarted runs one of Program's verbs once the supervisor is ready. Servers recognize the command by its
+// exact text, in JoinedCommand, so that must stay as the clients and servers of 0.14.0 have it.
 func whenStarted(verb string) []string {
 	return []string{"/bin/sh", "-c", "until [ -s " + Dir + "/pids ]; do sleep 0.02; done; [ -e " + Dir + "/record ] && exec " + Program + " " + verb +
 		`; echo "error: the job's node runs holdfast 0.12.0: ask an admin to upgrade it" >&2; exit 1`}

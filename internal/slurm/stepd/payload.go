@@ -53,7 +53,6 @@ type Settings struct {
 	Interactive bool             `json:"interactive,omitempty"`
 	Requeue     bool             `json:"requeue,omitempty"`
 	Preemptible bool             `json:"preemptible,omitempty"`
-	SharesWork  bool             `json:"shares_work,omitempty"` // a mount lies under /work; for a worker of 0.13.0
 	Grace       time.Duration    `json:"grace,omitempty"`
 	Devices     map[string]int64 `json:"devices,omitempty"`
 	Umask       int              `json:"umask,omitempty"`
@@ -94,10 +93,6 @@ type Payload struct {
 type payloadHeader struct {
 	Settings
 	Arguments int `json:"arguments,omitempty"`
-
-	// These are always set. Without them, the supervisor of a worker of 0.13.0 would not follow Slurm.
-	SlurmRules bool `json:"slurm_rules"`
-	Strict     bool `json:"strict"`
 }
 
 // smallPayloadBytes are not searched for repetitions: that would save a few hundred bytes, and its tables would cost sbatch half a millisecond.
@@ -105,7 +100,7 @@ const smallPayloadBytes = 4 << 10
 
 // Pack returns the form in which jobs store a payload: gzip of a header in JSON and the texts, separated by NUL.
 func (p *Payload) Pack() []byte {
-	header, _ := json.Marshal(payloadHeader{Settings: p.Settings, Arguments: len(p.Arguments), SlurmRules: true, Strict: true}) // it has only plain values
+	header, _ := json.Marshal(payloadHeader{Settings: p.Settings, Arguments: len(p.Arguments)}) // it has only plain values
 	text := strings.Join(slices.Concat([]string{string(header), p.Script}, p.Arguments, p.Environ), "\x00")
 	level := gzip.DefaultCompression
 	if len(text) <= smallPayloadBytes {

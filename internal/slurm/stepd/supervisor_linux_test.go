@@ -3,7 +3,6 @@ package stepd
 import (
 	"bufio"
 	"bytes"
-	"compress/gzip"
 	"fmt"
 	"io"
 	"os"
@@ -33,17 +32,6 @@ func TestPayloadKeepsEveryByte(t *testing.T) {
 	rest, _ := io.ReadAll(r)
 	if err != nil || !reflect.DeepEqual(got, want) || string(rest) != "next" {
 		t.Errorf("got %+v, %v, and then %q", got, err, rest)
-	}
-}
-
-func TestPayloadIsStrictForAWorkerOfTheLastRelease(t *testing.T) {
-	plain, err := gzip.NewReader(bytes.NewReader(new(Payload).Pack()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	text, err := io.ReadAll(plain)
-	if err != nil || !bytes.Contains(text, []byte(`"slurm_rules":true,"strict":true`)) {
-		t.Errorf("got %q, %v", text, err)
 	}
 }
 

@@ -43,7 +43,6 @@ func (b *builder) pack() {
 	p := &stepd.Payload{Settings: b.settings, Arguments: b.launch(), Environ: b.exported()}
 	p.Interactive, p.Umask, p.Limits = b.Interactive, b.Umask, b.Limits
 	p.Preemptible, p.Devices, p.Grace = b.step.Preemptible, b.step.Devices, time.Duration(b.step.Timeouts.Grace)
-	b.slurm.Strict = true // for a server of 0.13.0
 	b.correctCPUsPerTask(p.Environ)
 	p.Environ = append(b.inheritedTasks(), p.Environ...)
 	if zone := b.partition.TimeZone; zone != "" {

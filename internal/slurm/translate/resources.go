@@ -252,7 +252,6 @@ const noDiskBesideWork = "a job that uses /work cannot have a disk, so its /tmp 
 // chooseDisk needs the mounts. A disk also gives a task /work, which many sites use for shared files.
 func (b *builder) chooseDisk() {
 	sharesWork := slices.ContainsFunc(b.step.Mounts, func(m client.Mount) bool { return within(m.Target, "/work") })
-	b.settings.SharesWork = sharesWork
 	o, ok := b.Options.Last("tmp")
 	if !ok {
 		if !sharesWork {

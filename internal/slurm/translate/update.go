@@ -121,9 +121,7 @@ func (u *Update) For(rows []Row, cluster *client.PartitionList) (update client.J
 	if u.nice != nil {
 		update.Priority = new(priorityOf(*u.nice))
 	}
-	// A server of 0.13.0 says who is an operator only if it has a strict partition.
-	namesOperators := slices.ContainsFunc(cluster.Partitions, func(p client.Partition) bool { return p.Strict })
-	if cluster.Operator || !namesOperators {
+	if cluster.Operator {
 		return update, nil
 	}
 	denied := func(what string) error {

@@ -48,7 +48,7 @@ func TestUpdate(t *testing.T) {
 		if is("running") {
 			row.State = Running
 		}
-		cluster := &client.PartitionList{Operator: is("operator"), Partitions: []client.Partition{{Name: "short", Strict: true, MaxTime: client.Duration(30 * time.Minute)}}}
+		cluster := &client.PartitionList{Operator: is("operator"), Partitions: []client.Partition{{Name: "short", MaxTime: client.Duration(30 * time.Minute)}}}
 		var update client.JobUpdate
 		u, err := ParseUpdate(strings.Fields(c.words))
 		if err == nil {

@@ -12,12 +12,15 @@ type entry struct {
 	client.Partition
 	Time    timeLimit `json:"time,omitzero"`
 	MaxTime timeLimit `json:"max_time,omitzero"`
+
+	// SlurmRules has no effect. Stored revisions of the setting have it, and a rollback validates those again.
+	SlurmRules bool `json:"slurm_rules,omitempty"`
 }
 
 func (e entry) partition() client.Partition {
 	p := e.Partition
 	p.Time, p.MaxTime = e.Time.Duration, e.MaxTime.Duration
-	p.SlurmRules, p.Strict = true, true // so that a client of 0.13.0 builds jobs that follow Slurm
+	p.Strict = true // without it, scontrol update of 0.14.0 treats everyone as an operator
 	return p
 }
 

@@ -19,10 +19,10 @@ func TestWhichEntriesAreValid(t *testing.T) {
 	}
 }
 
-// A client of 0.13.0 builds its jobs by these fields.
+// scontrol update of 0.14.0 checks for an operator only if a partition is strict.
 func TestEveryPartitionIsListedAsStrict(t *testing.T) {
-	for _, e := range []entry{builtIn, {Partition: client.Partition{SlurmRules: true}}} {
-		if got := e.partition(); !got.Strict || !got.SlurmRules {
+	for _, e := range []entry{builtIn, {Partition: client.Partition{Name: "short"}}} {
+		if got := e.partition(); !got.Strict {
 			t.Errorf("got %+v", got)
 		}
 	}

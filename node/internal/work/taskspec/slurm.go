@@ -24,7 +24,7 @@ func convertSlurm(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 		f.Add("slurm.script_sha256", "must have 64 hexadecimal digits")
 	}
 	spec.Slurm = &fsm.SlurmJob{ScriptSHA256: job.ScriptSHA256, Group: job.Group}
-	spec.StrictSlurm = true // a worker of 0.13.0 reads it
+	spec.StrictSlurm = true // sacct tells by this that the job records its steps
 	if job.Exclusive {
 		spec.Shape.Sharing = fsm.Exclusive
 	}

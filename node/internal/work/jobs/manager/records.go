@@ -28,8 +28,8 @@ const (
 	// relayedPageBytes is for a job's socket, whose responses must fit in one frame between nodes.
 	relayedPageBytes = 512 << 10
 
-	// formerRequeueCode is in the record of a Slurm job that can be requeued. The
-	// scontrol of 0.13.0 takes that from the retry exit codes, and requeues no job without one.
+	// formerRequeueCode is in the record of a Slurm job that can be requeued. Every
+	// scontrol takes that from the retry exit codes, and requeues no job without one.
 	formerRequeueCode = 213
 )
 
