@@ -83,7 +83,7 @@ type ClusterStatus struct {
 	Bucket *BucketStatus `json:"bucket,omitempty" doc:"Absent unless files are stored in S3"`
 
 	NeverBackedUp bool             `json:"never_backed_up,omitempty" doc:"No backup or snapshot of this cluster has been recorded"`
-	Problems      []ClusterProblem `json:"problems,omitzero" doc:"What is wrong now, critical problems first; absent from older releases"`
+	Problems      []ClusterProblem `json:"problems,omitzero" doc:"What is wrong now, critical problems first"`
 
 	Restarts *Restarts `json:"restarts,omitempty" doc:"Work that has had to start again, or has failed instead, in the last hour; this is no problem"`
 }

@@ -53,8 +53,6 @@ type ExecReceipt struct {
 // ExecResumable is Exec for a command in a Slurm job that goes on if its server stops. It continues through any
 // server within the job's tolerance, and loses or repeats no byte. It does not use streams.Controls.
 // reconnecting is called after each loss of a working connection.
-//
-// Below feature level 14, it is Exec.
 func (c *Client) ExecResumable(ctx context.Context, task string, req ExecRequest, streams *ExecStreams, reconnecting func()) (*ExecResult, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -71,9 +69,6 @@ func (c *Client) ExecResumable(ctx context.Context, task string, req ExecRequest
 			return result, nil
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
-		case at.Connection == 1 && HasCode(err, CodeInvalid):
-			result, err = c.Exec(ctx, task, req, streams)
-			return result, markNotRunning(err)
 		case at.Connection == 1 && !mayResumeAfter(err):
 			return nil, markNotRunning(err)
 		case !mayResumeAfter(err):

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// A server of 0.13.0 would restore again, and lose the tasks that were submitted since.
+// The report of a second restore would hide what the first one brought back.
 func TestOnlyRestoresWithoutEffectAreRepeated(t *testing.T) {
 	const again, unknown, refused = "again", "unknown", "refused"
 	for _, tt := range []struct {

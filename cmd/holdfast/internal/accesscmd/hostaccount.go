@@ -2,8 +2,6 @@ package accesscmd
 
 import (
 	"context"
-	"errors"
-	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -56,17 +54,6 @@ func (h *hostAccountFlags) apply(c *cobra.Command, u *client.UserUpdate) (err er
 		u.HostAccount.AddedGroups = append(u.HostAccount.AddedGroups, g.ID)
 	}
 	return nil
-}
-
-// updateUser also binds an account through a server of 0.13.0, which refuses AddedGroups.
-func updateUser(ctx context.Context, cl *client.Client, name string, update client.UserUpdate, options ...client.CallOption) (*client.User, error) {
-	u, err := cl.UpdateUser(ctx, name, update, options...)
-	hasAdded := update.HostAccount != nil && update.HostAccount.AddedGroups != nil
-	if p, ok := errors.AsType[*client.Problem](err); ok && p.Status == http.StatusBadRequest && hasAdded {
-		update.HostAccount.AddedGroups = nil
-		return cl.UpdateUser(ctx, name, update, options...)
-	}
-	return u, err
 }
 
 // warnOfSharedUID follows the binding of a user. Sharing an account is allowed, but is usually a mistake.

@@ -114,7 +114,7 @@ func userChangeCmd(a *cli.App, verb, short string, build func() (client.UserUpda
 				if err != nil {
 					return err
 				}
-				u, err := updateUser(client.WithNotice(c.Context(), a.WarnIfAny), cl, args[0], update, options()...)
+				u, err := cl.UpdateUser(client.WithNotice(c.Context(), a.WarnIfAny), args[0], update, options()...)
 				if err == nil {
 					err = a.Emit(u, func() { printUsers(a, *u) })
 				}

@@ -98,9 +98,6 @@ func takeOver(ctx context.Context, a *cli.App, cl *client.Client, yes bool) (tak
 		return takeOverReport{}, err
 	}
 	taken, err := cl.TakeOver(ctx)
-	if client.IsNotFound(err) { // a server of 0.13.0 holds no work
-		return takeOverReport{Settings: names}, nil
-	}
 	if err != nil {
 		return takeOverReport{}, err
 	}

@@ -2,10 +2,8 @@ package backupcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"holdfast/client"
@@ -20,9 +18,6 @@ const repeatedNote = "This cluster was already restored from this backup, so its
 
 // replaceState restores a state, and says what came back, even with --quiet.
 func replaceState(ctx context.Context, a *cli.App, cl *client.Client, state io.ReadSeeker) (*client.RestoreReport, error) {
-	if err := requireNoMergingServer(ctx, cl); err != nil {
-		return nil, err
-	}
 	report, err := cl.SnapshotRestore(ctx, state)
 	switch {
 	case err != nil:
@@ -38,20 +33,6 @@ func replaceState(ctx context.Context, a *cli.App, cl *client.Client, state io.R
 	a.Warn(unknownHistoryWarning)
 	a.NoteStranded(ctx, cl)
 	return report, nil
-}
-
-// mergingLevel is the feature level of 0.13.0, whose servers restore into a cluster in use, and run what comes back at once.
-const mergingLevel = 13
-
-func requireNoMergingServer(ctx context.Context, cl *client.Client) error {
-	status, err := cl.Cluster(ctx)
-	if err != nil {
-		return err
-	}
-	if slices.ContainsFunc(status.Members, func(m client.Member) bool { return m.FeatureLevel == mergingLevel }) {
-		return errors.New("a whole restore needs a new cluster of this release, and this one has servers of 0.13.0. Nothing was changed")
-	}
-	return nil
 }
 
 // stillHeld is what a restore leaves waiting.

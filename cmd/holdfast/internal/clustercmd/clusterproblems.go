@@ -1,7 +1,6 @@
 package clustercmd
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -23,12 +22,10 @@ var severityColour = map[string]string{client.SeverityCritical: cli.Red, client.
 
 // showProblems begins a status.
 func showProblems(a *cli.App, s *client.ClusterStatus) {
-	switch n := len(s.Problems); {
-	case s.Problems == nil: // an older release
-		return
-	case n == 0:
+	switch n := len(s.Problems); n {
+	case 0:
 		fmt.Fprint(a.Out, "No problems.\n\n")
-	case n == 1:
+	case 1:
 		fmt.Fprint(a.Out, "1 problem:\n\n")
 	default:
 		fmt.Fprintf(a.Out, "%d problems:\n\n", n)
@@ -48,9 +45,6 @@ func showProblems(a *cli.App, s *client.ClusterStatus) {
 
 // checkProblems is the outcome of --check.
 func checkProblems(s *client.ClusterStatus) error {
-	if s.Problems == nil {
-		return errors.New("--check needs a newer release on the server that responded: this one does not report problems")
-	}
 	code := cli.ExitOK
 	for _, p := range s.Problems {
 		if p.Severity == client.SeverityCritical {

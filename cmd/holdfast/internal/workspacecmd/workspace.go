@@ -128,7 +128,7 @@ saved files of the same name.`,
 		if copies && reflect.DeepEqual(spec, client.TaskSpec{Labels: spec.Labels}) {
 			spec.Labels = nil // with any spec, a restart would lose its limits and grants
 		} else if !copies && !f.Changed("metadata") {
-			req.Labels = nil // the server takes the spec's, which a cluster below level 3 accepts too
+			req.Labels = nil // the server takes the spec's
 		}
 		if !reflect.ValueOf(spec).IsZero() {
 			req.Spec = &spec

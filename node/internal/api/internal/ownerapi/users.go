@@ -25,7 +25,7 @@ type revokeAccessInput struct {
 }
 
 func (s *Routes) registerUsers(server *core.Server) {
-	// The CLI of 0.13.0 calls the first two routes, and so does the dashboard. Stored roles and scopes name their actions.
+	// The dashboard calls the first two routes. Stored roles and scopes name their actions.
 	core.Register(server, core.Operation{
 		ID: "list-leftovers", Access: core.ForAuditor, Method: http.MethodGet, Path: "/v1/users/{name}/leftovers", Tag: "users",
 		Summary:     "List what a user leaves behind",
