@@ -83,7 +83,7 @@ func New(cfg Config) *Leader {
 		Duration: cfg.Lease, State: cfg.State, Workers: lease.WorkersOf(cfg.State), Propose: l.Propose, Now: cfg.Now, Logger: cfg.Logger.Named("lease"),
 	})
 	l.Hub = dispatch.New(dispatch.Config{
-		State: cfg.State, Leases: l.Leases, Settle: l.settle, Verify: l.verify, Logger: cfg.Logger.Named("dispatch"), Registerer: cfg.Registerer,
+		State: cfg.State, Leases: l.Leases, Settle: l.scheduler.Settle, Verify: l.verify, Logger: cfg.Logger.Named("dispatch"), Registerer: cfg.Registerer,
 	})
 	l.Loop.Connected = l.Hub.Connected
 	return l

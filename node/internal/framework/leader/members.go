@@ -45,7 +45,7 @@ func (l *Leader) Register(ctx context.Context, g *consensus.Group, d fsm.Node, a
 		d.Labels = withLabel(d.Labels, fsm.LabelEphemeral)
 	}
 	kind, body := fsm.CmdRegisterNode, any(fsm.RegisterNode{Node: d})
-	if len(finishing) > 0 && level >= fsm.FinishingLevel { // otherwise the restart loses them
+	if len(finishing) > 0 {
 		kind, body = fsm.CmdRegisterFinishing, fsm.RegisterFinishing{Node: d, Finishing: finishing}
 	}
 	cmd, err := fsm.NewCommand(kind, fsm.RequestID{}, "node:"+string(d.ID), body)

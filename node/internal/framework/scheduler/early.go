@@ -99,9 +99,6 @@ func (e *earlyPlanner) isKeptWaiting(class fsm.ClassView, plan []fsm.Assignment)
 
 // plan returns the command that follows some reports and a round's assignments, if there is one.
 func (e *earlyPlanner) plan(reports []*ends, round *planner) (c fsm.AssignEarly, some bool) {
-	if e.view.Level < fsm.EarlyLevel {
-		return c, false
-	}
 	var sites []fsm.EarlyShare
 	add := func(node fsm.NodeID, step fsm.StepRef) {
 		if site := (fsm.EarlyShare{Node: node, Step: step}); !slices.Contains(sites, site) {

@@ -34,7 +34,6 @@ func TestReportsBringEarlyTasksOnlyWhileNothingElseWaits(t *testing.T) {
 		{"a claim", fsm.PlanView{Claims: []fsm.ClaimView{{}}}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			c.view.Level = fsm.EarlyLevel
 			c.view.Workers = []fsm.WorkerView{{ID: "n", TotalCPUMillis: 1000}}
 			c.view.Classes = append(c.view.Classes, array)
 			e := newEarlyPlanner(oneStep{shape: array.Shape})

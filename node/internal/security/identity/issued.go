@@ -10,7 +10,6 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
-	"holdfast/node/internal/framework/problem"
 )
 
 // keysPerCommand keeps a command within its size, although an invitation's name can be long.
@@ -18,12 +17,6 @@ const keysPerCommand = 4000
 
 // admitNodes stands for what a join token gives, among the actions of other keys.
 const admitNodes = "admitting nodes"
-
-// SuspendsKeys reports whether a cluster has reached fsm.SuspensionLevel.
-func SuspendsKeys(state *fsm.State) bool {
-	cluster, _ := state.Cluster()
-	return cluster.FeatureLevel >= fsm.SuspensionLevel
-}
 
 // RightsChange is a change that can take rights from the issuers of keys, or give them back.
 type RightsChange struct {
@@ -45,12 +38,6 @@ func (s *Service) ChangeRights(ctx context.Context, change RightsChange, apply f
 	}
 	if err := s.host.Barrier(ctx); err != nil {
 		return "", err
-	}
-	if tooOld := problem.FromResult(s.host.State.RequireLevel(fsm.SuspensionLevel, "transferring keys in the same step")); tooOld != nil {
-		if change.TransferKeys {
-			return "", tooOld
-		}
-		return "", apply()
 	}
 	before := s.host.State.View()
 	taken, err := s.takeOverFromEnded(ctx, change)

@@ -90,7 +90,7 @@ func (a *account) credentialIDs() (ids fsm.CredentialIDs) {
 // deletionOf returns the command that deletes a user, which credentials that do not open must not prevent.
 func (s *Service) deletionOf(u fsm.User) fsm.DeleteUser {
 	a, err := s.unseal(u)
-	if err != nil || s.host.State.RequireLevel(fsm.PartialRestoreLevel, "").Code != fsm.OK {
+	if err != nil {
 		return fsm.DeleteUser{Name: u.Name}
 	}
 	return fsm.DeleteUser{Name: u.Name, Last: a.credentialIDs(), Revision: u.Revision}

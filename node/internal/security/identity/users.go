@@ -248,7 +248,7 @@ func (s *Service) apply(ctx context.Context, c *pipeline.Caller, a *account, req
 	}
 	if req.Disabled != nil {
 		a.Disabled = *req.Disabled
-		a.effects.Disables = a.Disabled && SuspendsKeys(s.host.State)
+		a.effects.Disables = a.Disabled
 	}
 	if req.ResetMFA {
 		a.dropFactors()

@@ -34,7 +34,7 @@ func transferable() []fsm.OwnedKind {
 	return slices.DeleteFunc(fsm.OwnedKinds(), func(k fsm.OwnedKind) bool { return k == fsm.OwnedSession })
 }
 
-func (t *Transfer) kinds(state *fsm.State) (kinds []fsm.OwnedKind, _ error) {
+func (t *Transfer) kinds() (kinds []fsm.OwnedKind, _ error) {
 	if len(t.Kinds) == 0 {
 		return slices.DeleteFunc(transferable(), isKey), nil
 	}
@@ -42,11 +42,6 @@ func (t *Transfer) kinds(state *fsm.State) (kinds []fsm.OwnedKind, _ error) {
 		kind := fsm.OwnedKind(name)
 		if !slices.Contains(transferable(), kind) {
 			return nil, problem.InvalidAt("body.kinds", "has %.64q, want some of %v", name, transferable())
-		}
-		if kind == fsm.OwnedInvitation || kind == fsm.OwnedToken && !strings.HasPrefix(t.To, "user:") {
-			if p := problem.FromResult(state.RequireLevel(fsm.SuspensionLevel, "transferring invitations, or tokens to a token")); p != nil {
-				return nil, p
-			}
 		}
 		kinds = append(kinds, kind)
 	}
@@ -70,7 +65,7 @@ func (t *Transfer) checkRecipient(h *feature.Host, c *pipeline.Caller) error {
 // Run transfers what the principal owns, and what its revoked, suspended and expired tokens have left. A token
 // that still works keeps its own. It returns what has moved, and what could not.
 func (t *Transfer) Run(ctx context.Context, h *feature.Host, c *pipeline.Caller) (client.Leftovers, error) {
-	kinds, err := t.kinds(h.State)
+	kinds, err := t.kinds()
 	if err != nil {
 		return client.Leftovers{}, err
 	}
@@ -79,7 +74,7 @@ func (t *Transfer) Run(ctx context.Context, h *feature.Host, c *pipeline.Caller)
 	}
 	m := &mover{Transfer: t, report: newReport(t.Selection.Namespace), host: h, caller: c, rights: owners.NewRights(h), reported: map[string]bool{}}
 	keyKinds := slices.DeleteFunc(slices.Clone(kinds), func(k fsm.OwnedKind) bool { return !isKey(k) })
-	if len(keyKinds) > 0 && identity.SuspendsKeys(h.State) {
+	if len(keyKinds) > 0 {
 		m.moveKeys(ctx, keyKinds) // first, so that a key which works again keeps its work
 		kinds = slices.DeleteFunc(kinds, isKey)
 	}
@@ -112,10 +107,7 @@ func (t *Transfer) Run(ctx context.Context, h *feature.Host, c *pipeline.Caller)
 }
 
 func (t *Transfer) selects(o fsm.Owned) bool {
-	switch {
-	case o.Step.Job != 0: // it goes with its job
-		return false
-	case o.Kind == fsm.OwnedToken && (o.Personal || !o.Active):
+	if o.Step.Job != 0 { // it goes with its job
 		return false
 	}
 	return len(t.IDs) == 0 || slices.Contains(t.IDs, o.ID)
@@ -253,9 +245,6 @@ func (m *mover) flush(ctx context.Context, account fsm.Account) {
 
 // refusal says why the recipient could not have created an entry, or returns "".
 func (m *mover) refusal(o fsm.Owned, specs []*fsm.Spec) string {
-	if o.Kind == fsm.OwnedToken {
-		return ""
-	}
 	h, recipient := m.host, m.rights.Of(m.To, o.Namespace)
 	if recipient.Lost != "" {
 		return m.To + " may not submit in namespace " + o.Namespace + ": bind the submitter role to them there first"

@@ -34,12 +34,6 @@ var storeSteps = attempt.DefineMethod("slurm.steps", func(ctx context.Context, h
 		return struct{}{}, rpc.Errorf(rpc.CodeForbidden, "task %s is not part of a Slurm job", task.ID)
 	}
 	c.Task, c.Summary.Attempt = task.ID, task.Attempt
-	if h.State.Level() < fsm.StepLimitLevel { // a step that has reached its limit is then shown by its signal
-		c.Steps = slices.Clone(c.Steps)
-		for i := range c.Steps {
-			c.Steps[i].LimitMinutes, c.Steps[i].TimedOut = 0, false
-		}
-	}
 	_, err := h.Propose(ctx, task.Owner, fsm.CmdRecordSrunSteps, c)
 	if refusal, ok := errors.AsType[*fsm.RefusedError](err); ok && refusal.Code != fsm.CodeUnavailable {
 		return struct{}{}, rpc.Errorf(rpc.CodeForbidden, "%s", refusal.Detail)

@@ -91,7 +91,6 @@ func (s *Admitter) newSpec(c *pipeline.Caller, t *client.TaskSpec, source FoundS
 // sandbox.
 func (s *Admitter) Admit(c *pipeline.Caller, spec *fsm.Spec, prefix string) *problem.Error {
 	principal := c.Principal
-	s.dropUnknownChoice(&spec.Shape)
 	if p := s.supported(spec); p != nil {
 		return p
 	}

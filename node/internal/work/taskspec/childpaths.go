@@ -23,7 +23,7 @@ func withOffered(task *pipeline.Task) *fsm.Spec {
 
 // recordParentPaths bounds the paths that a child gets from its node. Without the record it gets none.
 func (s *Admitter) recordParentPaths(task *pipeline.Task, child *fsm.Spec) {
-	if task == nil || child.Slurm == nil || s.Host.State.Level() < fsm.ParentPathsLevel {
+	if task == nil || child.Slurm == nil {
 		return
 	}
 	child.ParentPaths = nil

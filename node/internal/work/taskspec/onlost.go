@@ -27,13 +27,6 @@ func showOnLost(s *fsm.Shape) string {
 	return display.Name(display.OnLostNames, s.OnLost)
 }
 
-// dropUnknownChoice keeps on_lost retry valid beside older nodes. They cannot store the choice, and repeat every task.
-func (s *Admitter) dropUnknownChoice(shape *fsm.Shape) {
-	if shape.RetryChosen && s.RequireLevel(fsm.RunOnceLevel, "on_lost").Code != fsm.OK {
-		shape.RetryChosen = false
-	}
-}
-
 // explainFatalLoss adds to the result of a task that has failed instead of running again.
 func explainFatalLoss(v *fsm.TaskView, r *client.TaskResult) {
 	fatal := v.State == fsm.Failed && v.EndReason == fsm.EndLost && v.Result != nil && v.Lost < fsm.MaxLostAttempts

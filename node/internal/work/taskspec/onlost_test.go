@@ -18,22 +18,6 @@ func TestOnLostIsReturnedOnlyIfItWasGiven(t *testing.T) {
 	}
 }
 
-func TestOnLostRetryStaysValidBesideOlderNodes(t *testing.T) {
-	for level, stored := range map[uint32]bool{fsm.RunOnceLevel - 1: false, fsm.RunOnceLevel: true} {
-		s := &Admitter{RequireLevel: func(needed uint32, _ string) fsm.Result {
-			if needed > level {
-				return fsm.Result{Code: fsm.CodeConflict}
-			}
-			return fsm.Result{}
-		}}
-		spec := fsm.Spec{Shape: fsm.Shape{RetryChosen: true}}
-		s.dropUnknownChoice(&spec.Shape)
-		if p := s.supported(&spec); p != nil || spec.Shape.RetryChosen != stored {
-			t.Errorf("at level %d the choice is %t: %v", level, spec.Shape.RetryChosen, p)
-		}
-	}
-}
-
 func TestFatalLossSaysHowToRunAgain(t *testing.T) {
 	writer, err := fsm.Marshal(fsm.Spec{Mounts: []fsm.Mount{{Source: "/lab", Writable: true}}})
 	if err != nil {

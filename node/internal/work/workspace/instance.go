@@ -27,8 +27,6 @@ type instance struct {
 	tracksStake  bool            // see stake
 	foreignAgent bool            // that image has the agent of another build
 
-	tracksProcesses bool // the cluster is known to take fsm.SetProcessStake
-
 	ctx        context.Context // ends with the sandbox
 	cancel     context.CancelFunc
 	background sync.WaitGroup // its effects and its automatic save

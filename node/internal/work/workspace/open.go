@@ -101,8 +101,7 @@ func (s *Service) open(ctx context.Context, in *instance) error {
 
 	recorded = true // even after an error, whose outcome is unknown
 	in.tracksStake = savesEverything(in.Spec)
-	in.tracksProcesses = o.Level >= fsm.ProcessStakeLevel
-	in.stake.claimed = true // the level may have risen since
+	in.stake.claimed = true // the opening settles the processes, even if it is not recoverable
 	hasNotice, err := recordOpenWith.Call(ctx, in.Attempt, fsm.OpenWorkspace{
 		Copy: files.ID(), Damaged: damaged, Restores: in.restored,
 		Recoverable: in.tracksStake && !in.volumes.AnyFailed(),

@@ -21,9 +21,6 @@ import (
 const settleTimeout = 5 * time.Second
 
 var recordProcessStake = attempt.DefineMethod("workspace.process_stake", func(ctx context.Context, h *feature.Host, task *attempt.Task, cmd fsm.SetProcessStake) (struct{}, error) {
-	if h.State.Level() < fsm.ProcessStakeLevel {
-		return struct{}{}, nil
-	}
 	cmd.By = attemptOf(task)
 	_, err := h.Propose(ctx, task.Owner, fsm.CmdSetProcessStake, cmd)
 	if workcopy.IsConflict(err) {
@@ -60,7 +57,7 @@ func (in *instance) claimNoProcesses(ctx context.Context) {
 	mu.Lock()
 	before, leaving := in.stake, in.life.Leaving()
 	mu.Unlock()
-	if !in.tracksProcesses || leaving || before.confirmed || before.settled || before.changing > 0 {
+	if leaving || before.confirmed || before.settled || before.changing > 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
@@ -105,13 +102,9 @@ func (in *instance) settleProcesses(ctx context.Context, life lifecycle.Life) {
 	if known && !cmd.AtStake {
 		return
 	}
-	timeout := settleTimeout
-	if !in.tracksProcesses { // a server of 0.13.0 would refuse every try
-		timeout = time.Second
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	if _, err := recordProcessStake.Call(ctx, in.Attempt, cmd); err != nil && in.tracksProcesses {
+	if _, err := recordProcessStake.Call(ctx, in.Attempt, cmd); err != nil {
 		in.service.host.Log.Warn("could not record whether a stop cost a workspace its processes", "task", in.Key.Task, "error", err)
 	}
 }

@@ -126,10 +126,6 @@ func (s *Routes) saveSnapshot(ctx context.Context, c *core.Call, _ *struct{}) (*
 }
 
 func (s *Routes) restoreSnapshot(ctx context.Context, c *core.Call, _ *core.KeyedInput) (*core.Written, error) {
-	// The leader merges, and one of an earlier release would do so into a cluster in use.
-	if r := s.state.RequireLevel(fsm.HeldWorkLevel, "a whole restore"); r.Code != fsm.OK {
-		return nil, problem.FromResult(r)
-	}
 	body := c.IdleBody(s.limits.StreamIdle)
 	limited := http.MaxBytesReader(c.W, io.NopCloser(body), s.limits.MaxSnapshotBody)
 	report, err := s.backend.RestoreFor(ctx, c.Caller, limited)

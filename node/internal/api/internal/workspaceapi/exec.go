@@ -175,9 +175,6 @@ func (s *Routes) exec(ctx context.Context, c *core.Call, open func(sessions.Requ
 	if p != nil {
 		return nil, p
 	}
-	if req.Resume != nil && s.state.Level() < fsm.ResumableExecLevel {
-		return nil, problem.InvalidAt("body.resume", "needs feature level %d: leave it out, or ask an admin to upgrade the cluster", fsm.ResumableExecLevel)
-	}
 	session, err := open(command)
 	if err != nil {
 		return nil, err

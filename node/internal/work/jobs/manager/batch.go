@@ -34,8 +34,8 @@ func checkVolumeWriters(step *client.StepSpec, plan *fsm.StepPlan, f *problem.Fa
 }
 
 // planBatch adds the size of a step's batches to its spec. A size of 1 asks for none, not even by default.
-func planBatch(size int, level uint32, plan *fsm.StepPlan) *problem.Error {
-	if size == 0 || size == 1 && level < fsm.EarlyLevel {
+func planBatch(size int, plan *fsm.StepPlan) *problem.Error {
+	if size == 0 {
 		return nil
 	}
 	spec := plan.Template()

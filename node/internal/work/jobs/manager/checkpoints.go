@@ -2,7 +2,6 @@ package manager
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"holdfast/client"
@@ -18,8 +17,6 @@ type checkpointPlan struct {
 	rerun  *fsm.Rerun
 	req    *client.JobRerun
 	prefix string
-
-	warnings []string
 }
 
 // complete sets the command's Resume and Outdate.
@@ -50,15 +47,6 @@ func (p *checkpointPlan) decide(ctx context.Context, i int) error {
 		chosen = p.req.Checkpoints
 	}
 	startsOver := p.req.All || chosen == client.DiscardCheckpoints
-	if level := p.Host.State.RequireLevel(fsm.RetryStateLevel, "resuming in a retry"); level.Code != fsm.OK {
-		if chosen == client.KeepCheckpoints {
-			return problem.New(client.CodeConflict, "%s", level.Detail)
-		}
-		if count > 0 && !startsOver {
-			p.warnings = append(p.warnings, fmt.Sprintf("%d task(s) of step %s start over, because %s", count, step.Name, level.Detail))
-		}
-		return nil
-	}
 	task, err := p.findCheckpointed(ctx, oldest)
 	if err != nil {
 		return err

@@ -92,9 +92,6 @@ func (m *Manager) planLate(ctx context.Context, c *pipeline.Caller, pinner jobPi
 			if isLate(i) || job.Steps[i].Found == nil && !follows {
 				continue
 			}
-			if err := m.Specs.RequireLevel(fsm.LateStepLevel, "each_from").Err(); err != nil {
-				return err
-			}
 			late := &latePlanner{m, c, pinner, job, plan, step, &problem.Faults{Prefix: fmt.Sprintf("%ssteps[%d].", prefix, i)}}
 			if err := late.mark(ctx, &job.Steps[i]); err != nil {
 				return err

@@ -84,7 +84,7 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 		if p := planSweep(ctx, &plan.Steps[i]); p != nil {
 			return nil, p
 		}
-		if p := planBatch(spec.Steps[i].Batch, m.Host.State.Level(), &plan.Steps[i]); p != nil {
+		if p := planBatch(spec.Steps[i].Batch, &plan.Steps[i]); p != nil {
 			return nil, p
 		}
 	}

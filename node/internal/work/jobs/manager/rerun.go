@@ -62,16 +62,16 @@ func (m *Manager) PlanRerun(ctx context.Context, c *pipeline.Caller, j *fsm.Job,
 	if err := checkpoints.complete(ctx); err != nil {
 		return nil, err
 	}
-	return &Rerun{Command: cmd, Warnings: slices.Concat(keptWithOldInputs(j, rerun, req.Inputs), repeatedForServices(j, rerun, req), checkpoints.warnings)}, nil
+	return &Rerun{Command: cmd, Warnings: slices.Concat(keptWithOldInputs(j, rerun, req.Inputs), repeatedForServices(j, rerun, req))}, nil
 }
 
 // requireSameVolumes refuses a rerun that would mix the versions of a volume. It also has the state machine
-// check that, and pin them, if the cluster's level allows it.
+// check that, and pin them.
 func (m *Manager) requireSameVolumes(cmd *fsm.RerunJob, rerun *fsm.Rerun) error {
 	if refusal := m.Host.State.CheckVolumes(rerun); refusal.Code != fsm.OK {
 		return problem.New(client.CodeConflict, "%s", refusal.Detail)
 	}
-	cmd.SameVolumes = m.Host.State.Level() >= fsm.RetryStateLevel
+	cmd.SameVolumes = true
 	return nil
 }
 

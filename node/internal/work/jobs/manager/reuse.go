@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"holdfast/client"
 	"holdfast/fsm"
@@ -56,10 +55,8 @@ func (m *Manager) PlanReuse(ctx context.Context, c *pipeline.Caller, spec *clien
 		return nil, err
 	}
 	offer := s.offer()
-	if m.Host.State.Level() >= fsm.ReuseSearchLevel {
-		for _, source := range s.sources {
-			offer.Searched = append(offer.Searched, source.earlier.ID)
-		}
+	for _, source := range s.sources {
+		offer.Searched = append(offer.Searched, source.earlier.ID)
 	}
 	return &Reuse{Offer: offer, Warnings: s.warnings(offer), changes: changes}, nil
 }
@@ -288,7 +285,6 @@ func (c *comparison) taskDifference(ctx context.Context, t fsm.JobTask, ran *pas
 // warnings says what the comparison could not see.
 func (c *search) warnings(offer *fsm.Reuse) (warnings []string) {
 	kept := fsm.PlanReuse(c.view, c.plan, c.caller.Principal, offer)
-	var onHost []string
 	for i := range c.plan.Steps {
 		step := &c.plan.Steps[i]
 		if c.hints[i].moved {
@@ -297,15 +293,9 @@ func (c *search) warnings(offer *fsm.Reuse) (warnings []string) {
 		if kept.Kept(i) == 0 {
 			continue
 		}
-		if step.Template().Image == nil && !c.comparesPrograms() {
-			onHost = append(onHost, step.Name)
-		}
 		if c.hints[i].requoted {
 			warnings = append(warnings, fmt.Sprintf("reused tasks of step %s had the same values, but spelled otherwise in %s: if they depend on that, mark the step as not reusable", step.Name, arrayLineVariable))
 		}
-	}
-	if len(onHost) > 0 {
-		warnings = append(warnings, fmt.Sprintf("without an image, the reused results of %s depend on the nodes' programs, which are compared only from feature level %d", strings.Join(onHost, ", "), fsm.ProgramsLevel))
 	}
 	return warnings
 }

@@ -23,12 +23,9 @@ type nodePrograms struct {
 	onAny  map[uint64]bool
 }
 
-// comparesPrograms is false until every node records them.
-func (c *search) comparesPrograms() bool { return c.Host.State.Level() >= fsm.ProgramsLevel }
-
 // programsDifference says why a task may have run other programs than it would now, or returns "".
 func (c *comparison) programsDifference(ctx context.Context, task *fsm.TaskView, want *wanted) string {
-	if want.spec.Image != nil || want.reusable || !c.comparesPrograms() {
+	if want.spec.Image != nil || want.reusable {
 		return ""
 	}
 	if task.Result == nil || task.Result.Programs == 0 {

@@ -96,12 +96,6 @@ func (s *search) addNamed(names, at string) error {
 		s.add(&earlier)
 		behind = append(behind, s.searchedBy(&earlier)...)
 	}
-	if s.Host.State.Level() < fsm.ReuseSearchLevel {
-		if len(s.sources) > 1 {
-			return s.Specs.RequireLevel(fsm.ReuseSearchLevel, "reusing several jobs").Err()
-		}
-		return nil
-	}
 	slices.SortFunc(behind, func(a, b fsm.JobID) int { return cmp.Compare(b, a) })
 	s.addReadable(slices.Compact(behind))
 	return nil
