@@ -145,7 +145,7 @@ func (n *Node) askToRegister(ctx context.Context, d fsm.Node) error {
 	return n.askLeader(ctx, methodRegister, req, func(ctx context.Context) error { return n.registerHere(ctx, d, req.Finishing...) })
 }
 
-// registration is the request of methodRegister. A leader of 0.13.0 reads only the Node.
+// registration is the request of methodRegister.
 type registration struct {
 	fsm.Node
 	Finishing []fsm.AttemptRef `cbor:"740,keyasint,omitempty"` // see fsm.RegisterFinishing

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/lib/rpc"
@@ -55,10 +54,5 @@ func (n *Node) askPredecessor(ctx context.Context, id fsm.NodeID) (p enrol.Prede
 		return p, err
 	}
 	err := n.peers.RPC.Call(ctx, string(id), methodNamespaces, nil, &p.Namespaces)
-	if refusal, ok := errors.AsType[*rpc.Error](err); ok && refusal.Code == rpc.CodeNotFound {
-		// It runs 0.13.0. What it has registered is second best, because a node that offers nothing registers no list.
-		registered, _ := n.state.Node(id)
-		p.Namespaces, err = fsm.NamespacesOf(registered.Abilities), nil
-	}
 	return p, err
 }

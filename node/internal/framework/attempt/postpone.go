@@ -24,7 +24,7 @@ type postponeRequest struct {
 	Subject string `cbor:"3,keyasint,omitempty"`
 }
 
-// postponeFor responds with true, because a worker of 0.13.0 takes false for a refusal.
+// postponeFor responds with true, because a worker of 0.14.0 decodes a boolean.
 var postponeFor = DefineMethod("postpone_for", func(ctx context.Context, h *feature.Host, task *Task, req postponeRequest) (bool, error) {
 	return true, proposePostponement(ctx, h, task, req)
 })

@@ -134,9 +134,7 @@ func askTerms(ctx context.Context, h *feature.Host, node fsm.NodeID, wanted []wo
 	if string(node) == h.NodeID {
 		return h.CheckTerms(wanted)
 	}
-	err := h.Peers.Call(ctx, string(node), methodTerms, wanted, &check)
-	refusal, answered := errors.AsType[*rpc.Error](err)
-	if err == nil || answered && refusal.Code == rpc.CodeNotFound { // an older node shows only that it is connected
+	if err := h.Peers.Call(ctx, string(node), methodTerms, wanted, &check); err == nil {
 		return check
 	}
 	var silent worker.TermsCheck

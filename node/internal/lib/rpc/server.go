@@ -34,10 +34,10 @@ type hello struct {
 	BodyBytes uint32 `cbor:"101,keyasint,omitempty"` // instead of Body, which follows after stepSend
 }
 
+// Key 3 of a reply is taken: 0.14.0 still sends it.
 type reply struct {
 	Body  cbor.RawMessage `cbor:"1,keyasint,omitempty"`
 	Err   *Error          `cbor:"2,keyasint,omitempty"`
-	Paced bool            `cbor:"3,keyasint,omitempty"`   // a caller of 0.13.0 paces its side only if this confirms it
 	Scale int64           `cbor:"105,keyasint,omitempty"` // see Server
 
 	Step      step   `cbor:"100,keyasint,omitempty"`
@@ -121,7 +121,7 @@ func (s *Server) ServeStreamIf(ctx context.Context, peer string, stream net.Conn
 		}
 	}
 	if handle, ok := s.streams[h.Method]; ok {
-		if WriteFrame(stream, reply{Scale: s.Scale, Paced: h.Paced}) != nil {
+		if WriteFrame(stream, reply{Scale: s.Scale}) != nil {
 			return
 		}
 		conn := stream

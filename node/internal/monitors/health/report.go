@@ -28,7 +28,7 @@ const (
 	roundLifetime = time.Second
 )
 
-// report is what only one server knows. Keys 2, 3 and 5 are taken: 0.13.0 still sends them.
+// report is what only one server knows.
 type report struct {
 	id, server string // its ID and name; set by the receiver
 

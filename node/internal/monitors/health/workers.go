@@ -60,8 +60,6 @@ func (s *Service) receiveFailures(_ context.Context, peer string, body []byte) (
 	if err := rpc.Decode(body, &failures); err != nil {
 		return nil, rpc.Errorf(rpc.CodeInvalid, "failures of node %s: %v", peer, err)
 	}
-	// A worker of 0.13.0 reports this also for the groups that an admin has added.
-	failures = slices.DeleteFunc(failures, func(f outcome.Failure) bool { return f.Code == "host_groups_stale" })
 	sender, _ := s.host.State.Node(fsm.NodeID(peer))
 	s.workers.put(peer, workerReport{Name: cmp.Or(sender.Name, peer), Failures: failures, at: time.Now()})
 	return nil, nil

@@ -56,7 +56,7 @@ type Store struct {
 	parts map[protocol.Key]*partFiles
 }
 
-// frame is an element of the list. Release 0.13.0 wrote an fsm.Report, and ignores what it lacks.
+// frame is an element of the list. Release 0.13.0 stored only the fsm.Report.
 type frame struct {
 	fsm.Report
 	// Stored is set for a result with steps or parts. With parts, Reports is empty.

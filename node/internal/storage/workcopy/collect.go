@@ -15,7 +15,6 @@ import (
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/storage/blobs"
 	"holdfast/node/internal/storage/workcopy/copystore"
-	"holdfast/node/internal/storage/workcopy/savefile"
 )
 
 // This file lets a server list, remove and read the copies on a node while no sandbox
@@ -30,21 +29,19 @@ const (
 	streamStall = 2 * time.Minute
 )
 
-// packRequest asks for the files of a copy.
+// packRequest asks for the files of a copy. Key 4 is taken: 0.14.0 still sends it.
 type packRequest struct {
-	Copy     string          `cbor:"1,keyasint"`
-	Writable bool            `cbor:"2,keyasint,omitempty"`
-	Size     int64           `cbor:"3,keyasint"`
-	Format   savefile.Format `cbor:"4,keyasint,omitempty"` // a node of 0.13.0 writes Format3 without it
+	Copy     string `cbor:"1,keyasint"`
+	Writable bool   `cbor:"2,keyasint,omitempty"`
+	Size     int64  `cbor:"3,keyasint"`
 }
 
-// packFrame is a frame of the response: a chunk, or the end.
+// packFrame is a frame of the response: a chunk, or the end. Key 5 is taken: 0.14.0 still sends it.
 type packFrame struct {
 	Data    []byte       `cbor:"1,keyasint,omitempty"`
 	Chunks  []blob.Chunk `cbor:"2,keyasint,omitempty"` // none if the copy is gone
 	Entries int          `cbor:"3,keyasint,omitempty"`
 	Error   string       `cbor:"4,keyasint,omitempty"`
-	Partial bool         `cbor:"5,keyasint,omitempty"` // a server of 0.13.0 ignores Omitted without it
 	Omitted string       `cbor:"6,keyasint,omitempty"` // describes the files that no save can hold
 	InUse   bool         `cbor:"7,keyasint,omitempty"` // with Error
 	Damaged bool         `cbor:"8,keyasint,omitempty"` // with Error
@@ -151,7 +148,7 @@ func (s *Service) sendCopy(ctx context.Context, req packRequest, conn net.Conn) 
 	default:
 		listed, _ := s.Store.List() // an unmarked copy is only kept longer
 		omitted := Incomplete(&result.Skipped, result.SkippedSystem).Message
-		saved := finish(packFrame{Chunks: result.Chunks, Entries: result.Entries, Partial: omitted != "", Omitted: omitted})
+		saved := finish(packFrame{Chunks: result.Chunks, Entries: result.Entries, Omitted: omitted})
 		if i := slices.IndexFunc(listed, func(c copystore.Info) bool { return c.ID == req.Copy }); saved && i >= 0 {
 			s.Store.MarkSaved(listed[i])
 		}
@@ -167,7 +164,6 @@ func (s *Service) collect(ctx context.Context, r Record, c fsm.WorkspaceCopy, re
 		return err
 	}
 	req.Copy = c.ID
-	req.Format = savefile.Format4
 	ctx, cancel := stall.Watch(ctx, streamStall)
 	defer cancel()
 	conn, hangUp, err := dial(ctx, s, c.Node, methodPack, req, s.sendCopy)

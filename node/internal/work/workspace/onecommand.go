@@ -33,8 +33,6 @@ const (
 
 var recordCommand = attempt.DefineMethod("workspace.command", func(ctx context.Context, h *feature.Host, task *attempt.Task, result fsm.CommandResult) (struct{}, error) {
 	cmd := fsm.RecordCommand{By: attemptOf(task), Result: result}
-	_, hasRecord := fsm.TaskCommands.Get(h.State, task.ID.String())
-	cmd.Incomplete = hasRecord && strings.HasPrefix(result.Message, sessions.StopNote) // a worker of 0.13.0 may report 0
 	_, err := h.Propose(ctx, task.Owner, fsm.CmdRecordCommand, cmd)
 	return struct{}{}, blobs.AttemptError(err)
 })

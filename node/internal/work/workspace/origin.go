@@ -12,13 +12,12 @@ import (
 	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/storage/blobs"
 	"holdfast/node/internal/storage/workcopy"
-	"holdfast/node/internal/storage/workcopy/savefile"
 	"holdfast/node/internal/work/workspace/spares"
 )
 
 // This file has what a node asks a server while it opens a workspace.
 
-// origin is what a durable workspace starts from.
+// origin is what a durable workspace starts from. Key 9 is taken: 0.14.0 still sends it.
 type origin struct {
 	Copy         string         `cbor:"1,keyasint,omitempty"` // if it is on the asking node
 	Dirty        bool           `cbor:"2,keyasint,omitempty"`
@@ -29,9 +28,8 @@ type origin struct {
 	Size         int64          `cbor:"7,keyasint,omitempty"`
 	// Reader identifies the workspace's owner within one lifetime of its namespace.
 	Reader string `cbor:"8,keyasint,omitempty"`
-	// A worker of 0.13.0 saves in Format, and uses only the features of Level, which is the cluster's.
-	Format savefile.Format `cbor:"9,keyasint,omitempty"`
-	Level  uint32          `cbor:"11,keyasint,omitempty"`
+	// Level is the cluster's. A worker of 0.14.0 records its processes only if this is at least 14.
+	Level uint32 `cbor:"11,keyasint,omitempty"`
 	// Source is the workspace that Blob was forked from; only with Manifest.
 	Source string `cbor:"10,keyasint,omitempty"`
 	// Memory is the image that belongs to Blob.
@@ -95,7 +93,6 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 	image, _ := fsm.FindBlob(h.State, w.Namespace, o.Memory)
 	o.MemoryBytes = image.Size
 	o.Reader = workcopy.ReaderOf(h.State.View(), w.Workspace)
-	o.Format = savefile.Format4
 	o.Repeatable = KeepsMemory(&task.Spec) && IsRepeatable(h.State, task.Node, spares.Source{Namespace: w.Namespace, Reader: o.Reader, Save: o.Blob})
 	if o.Memory != "" && len(task.Spec.UseSecrets) > 0 {
 		o.MemorySavedBy = imageSavedBy(h.State.View(), w)
@@ -107,15 +104,9 @@ var findOrigin = attempt.DefineMethod("workspace.origin", func(ctx context.Conte
 	return o, blobs.AttemptError(err)
 }).Bulk(time.Minute)
 
-// The methods with which a node makes a copy the current one. They report whether the
+// recordOpenWith makes a node's copy the current one. It reports whether the
 // workspace has a loss to announce until it is used.
-var (
-	// Only a worker of 0.13.0 calls this one.
-	_ = attempt.DefineMethod("workspace.open", func(ctx context.Context, h *feature.Host, task *attempt.Task, id string) (bool, error) {
-		return proposeOpen(ctx, h, task, fsm.OpenWorkspace{Copy: id})
-	})
-	recordOpenWith = attempt.DefineMethod("workspace.open_with", proposeOpen)
-)
+var recordOpenWith = attempt.DefineMethod("workspace.open_with", proposeOpen)
 
 func proposeOpen(ctx context.Context, h *feature.Host, task *attempt.Task, cmd fsm.OpenWorkspace) (hasNotice bool, err error) {
 	cmd.By = attemptOf(task)
