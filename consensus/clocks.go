@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -87,15 +86,12 @@ func (g *Group) pollClocks(ctx context.Context) clockPoll {
 		}()
 	}
 	var offsets []time.Duration
-	voters := asked
 	for range asked {
 		r := <-responses
 		if r.err == nil {
 			offsets = append(offsets, r.clock.Sub(own))
-		} else if errors.Is(r.err, errors.ErrUnsupported) {
-			voters--
 		}
-		if offset, ok := AgreedOffset(offsets, voters); ok {
+		if offset, ok := AgreedOffset(offsets, asked); ok {
 			return clockPoll{at: began, agreed: true, time: own.Add(offset).UnixNano()}
 		}
 	}

@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
@@ -21,14 +20,13 @@ func TestOnlyAMajorityOfClocksMakesTheTimeJump(t *testing.T) {
 		err   error // of the other peers
 		want  time.Duration
 	}{
-		"the leader is fast":      {own: twoDays, peers: map[string]time.Duration{"n2": 0, "n3": 0}},
-		"the leader is slow":      {own: -twoDays, peers: map[string]time.Duration{"n2": 0, "n3": 0}},
-		"a follower is fast":      {peers: map[string]time.Duration{"n2": twoDays, "n3": 0}},
-		"a follower is silent":    {peers: map[string]time.Duration{"n2": 0}, err: errCut},
-		"one against one":         {own: twoDays, peers: map[string]time.Duration{"n2": 0}, err: errCut, want: -night},
-		"all differ":              {own: twoDays, peers: map[string]time.Duration{"n2": time.Hour, "n3": 0}, want: -night},
-		"a majority is fast":      {peers: map[string]time.Duration{"n2": twoDays, "n3": twoDays}, want: twoDays},
-		"the followers are older": {err: errors.ErrUnsupported},
+		"the leader is fast":   {own: twoDays, peers: map[string]time.Duration{"n2": 0, "n3": 0}},
+		"the leader is slow":   {own: -twoDays, peers: map[string]time.Duration{"n2": 0, "n3": 0}},
+		"a follower is fast":   {peers: map[string]time.Duration{"n2": twoDays, "n3": 0}},
+		"a follower is silent": {peers: map[string]time.Duration{"n2": 0}, err: errCut},
+		"one against one":      {own: twoDays, peers: map[string]time.Duration{"n2": 0}, err: errCut, want: -night},
+		"all differ":           {own: twoDays, peers: map[string]time.Duration{"n2": time.Hour, "n3": 0}, want: -night},
+		"a majority is fast":   {peers: map[string]time.Duration{"n2": twoDays, "n3": twoDays}, want: twoDays},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 3, 3, nil, func(t *testing.T, c *cluster) {

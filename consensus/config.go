@@ -58,7 +58,6 @@ type Config struct {
 	// other alone; nil is Now, whose monotonic part is one.
 	Elapsed func() time.Time
 	// ReadClock returns the time on another server's clock, by the end of ctx at the latest.
-	// A server that cannot tell, with errors.ErrUnsupported, has no say in the time.
 	// If it is nil, a leader trusts its own clock.
 	ReadClock func(ctx context.Context, id string) (time.Time, error)
 	// LastStamp replaces State.Now for a state whose time can be set back. It returns the

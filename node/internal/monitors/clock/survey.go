@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -36,9 +35,6 @@ func Reader(peers *rpc.Client) func(context.Context, string) (time.Time, error) 
 	return func(ctx context.Context, id string) (time.Time, error) {
 		var now int64
 		err := peers.Call(ctx, id, methodRead, nil, &now)
-		if remote, ok := errors.AsType[*rpc.Error](err); ok && remote.Code == rpc.CodeNotFound {
-			err = fmt.Errorf("the node runs an older release: %w", errors.ErrUnsupported)
-		}
 		return time.Unix(0, now), err
 	}
 }
@@ -107,7 +103,7 @@ func compareAt(readings []reading, clusterTime, now time.Time) client.ClockStatu
 	var offsets []time.Duration
 	voters := 0
 	for _, r := range readings {
-		if !r.voter || errors.Is(r.err, errors.ErrUnsupported) {
+		if !r.voter {
 			continue
 		}
 		voters++

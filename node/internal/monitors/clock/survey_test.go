@@ -1,7 +1,6 @@
 package clock
 
 import (
-	"errors"
 	"testing"
 	"time"
 )
@@ -20,7 +19,6 @@ func TestCompare(t *testing.T) {
 		"one is fast":      {[]reading{voter("a", 0), voter("b", time.Hour), voter("c", time.Second)}, "b", false, true},
 		"a worker is slow": {[]reading{voter("a", 0), {name: "w", clock: now.Add(-time.Hour), at: now}}, "w", false, true},
 		"no majority":      {[]reading{voter("a", 0), voter("b", time.Hour), {voter: true, err: errLost}}, "b", false, false},
-		"an older release": {[]reading{voter("a", 0), {voter: true, err: errors.ErrUnsupported}}, "", false, true},
 		"time is ahead":    {[]reading{voter("a", -time.Hour)}, "", true, false},
 		"time is behind":   {[]reading{voter("a", time.Hour)}, "", true, true},
 	} {
