@@ -131,9 +131,6 @@ export async function request(path: string, options: Options = {}): Promise<Resp
   try {
     return await send(url, options);
   } catch (error) {
-    // During an upgrade, a proxy may pass the request to a server that is older than this page.
-    if (url.includes("object_time=") && /object_time.*unknown query parameter/.test((error as ApiError).message))
-      return request(withQuery(url, { object_time: "" }), options);
     if (proxied || (error as ApiError).code !== "token_expired") throw error;
     await refresh(true);
     return send(url, options);

@@ -217,20 +217,6 @@ test("a task's page does not stop a namesake of its workspace", async () => {
   assertNoErrors(/409/);
 });
 
-test("a server of an earlier release still takes a change", async () => {
-  await post("volumes", { name: "mixed" });
-  const errors = [{ location: "query.object_time", message: "unknown query parameter" }];
-  await page.route(/volumes\/mixed\?.*object_time/, (r) =>
-    r.fulfill({ status: 422, json: { detail: "validation failed", errors } }),
-  );
-  await visit(page, inLab("storage"));
-  await pressInRow(page, "mixed", "Delete");
-  await press(page, "Delete");
-  await dialogsClosed(page);
-  await assert.rejects(admin("GET", inLab("volumes/mixed")));
-  assertNoErrors(/422/);
-});
-
 test("an action that ends after the user has left reports a failure, and opens no page", async () => {
   async function forkAndLeave(name: string): Promise<void> {
     const events = new EventEmitter();
