@@ -157,16 +157,6 @@ func (p *jobLogPrinter) printEarlier(ctx context.Context, a *cli.App, cl *client
 		}
 		return nil
 	}
-	if olderServer := t.Attempt == 0; olderServer {
-		task, err := cl.Get(ctx, t.ID)
-		if client.IsNotFound(err) {
-			return nil // so is its latest output, which the caller reports
-		}
-		if err != nil {
-			return err
-		}
-		t.Earlier = taskio.EarlierOf(task)
-	}
 	missed, err := taskio.CopyEarlier(ctx, a, cl, t.ID, t.Earlier, taskio.Stream{Name: stream, To: out})
 	if missed != nil {
 		p.incomplete = append(p.incomplete, fmt.Errorf("%s: %w", taskLabel(t), missed))

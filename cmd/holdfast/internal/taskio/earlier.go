@@ -27,14 +27,6 @@ type Stream struct {
 	To   io.Writer
 }
 
-// EarlierOf is Task.Earlier, also from a server that does not send it.
-func EarlierOf(t *client.Task) *client.EarlierAttempts {
-	if t.Earlier != nil || t.Attempt <= 1 {
-		return t.Earlier
-	}
-	return &client.EarlierAttempts{Resumed: t.Spec != nil && t.Spec.Resume, UnlistedBefore: t.Attempt}
-}
-
 // mayHaveWritten returns, in order, the earlier attempts that are not known to have left a stream empty.
 func mayHaveWritten(e *client.EarlierAttempts, stream string) (list []client.EarlierAttempt) {
 	if e == nil {
@@ -61,7 +53,7 @@ func LeavesOutEarlier(e *client.EarlierAttempts, stream string) bool {
 }
 
 func warnLeftOut(a *cli.App, t *client.Task, streams ...string) {
-	at := slices.IndexFunc(streams, func(stream string) bool { return LeavesOutEarlier(EarlierOf(t), stream) })
+	at := slices.IndexFunc(streams, func(stream string) bool { return LeavesOutEarlier(t.Earlier, stream) })
 	if at < 0 {
 		return
 	}
@@ -106,7 +98,7 @@ func AllLogs(ctx context.Context, a *cli.App, cl *client.Client, id string, o cl
 	if err != nil {
 		return err
 	}
-	missed, err := CopyEarlier(ctx, a, cl, id, EarlierOf(t), Stream{o.Stream, a.Out})
+	missed, err := CopyEarlier(ctx, a, cl, id, t.Earlier, Stream{o.Stream, a.Out})
 	if err != nil {
 		return err
 	}
@@ -122,7 +114,7 @@ func Reattach(ctx context.Context, a *cli.App, cl *client.Client, t *client.Task
 	var missed error
 	if allAttempts {
 		for _, s := range []Stream{{"stdout", a.Out}, {"stderr", a.Err}} {
-			gone, err := CopyEarlier(ctx, a, cl, t.ID, EarlierOf(t), s)
+			gone, err := CopyEarlier(ctx, a, cl, t.ID, t.Earlier, s)
 			if err != nil {
 				return cli.SelfFailed(ctx, err)
 			}
