@@ -49,7 +49,8 @@ type ImportedImage struct {
 // Images holds the imported images.
 var Images = DefineTable(Table[ImportedImage]{
 	Name: "images", Section: 135, Level: 2, Backup: BackupMerge, Namespaced: true,
-	Key: func(i ImportedImage) string { return i.Namespace + "/" + i.Name },
+	Key:  func(i ImportedImage) string { return i.Namespace + "/" + i.Name },
+	Refs: func(i ImportedImage, scan *RefScan) { scan.Blob(i.Namespace, i.Blob) },
 })
 
 // SetImage stores an image, or deletes the name if Image.Blob is empty. Without

@@ -208,8 +208,8 @@
 //     tables. If a restore would lose its rows, requireNew must refuse.
 //   - If users name its rows, add a kind to node/internal/work/partialrestore, so that --only and a
 //     restored namespace bring them back.
-//   - If rows refer to blobs, register a holder with blobs.Hold in node/features.go. Otherwise those
-//     blobs are collected.
+//   - If rows refer to blobs or to tasks' outputs, give the table Refs, or that content is collected.
+//     Tests fail until store_refs_test.go has a case for the table, or lists it as keeping nothing.
 //   - New stored data needs a case in node/internal/tests/featuretest/deletedcases_test.go: a table, an
 //     entry of the data directory, or a cache. TestDeletedNamespaceLeavesNoMarker then checks that it
 //     goes with its namespace, and that a namesake cannot reach it. Key a cache by the namespace's

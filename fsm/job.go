@@ -94,7 +94,9 @@ const jobLedgerKey = "jobs"
 
 var (
 	// Jobs holds the jobs of all namespaces, newest first.
-	Jobs = DefineTable(Table[Job]{Name: "jobs", Section: 140, Level: 2, Backup: BackupReplace, Key: func(j Job) string { return j.ID.Key() }})
+	Jobs = DefineTable(Table[Job]{
+		Name: "jobs", Section: 140, Level: 2, Backup: BackupReplace, Key: func(j Job) string { return j.ID.Key() }, Refs: Job.addRefs,
+	})
 
 	activeJobs = DefineTable(Table[activeJob]{Name: "unfinished jobs", Section: 141, Level: 2, Backup: BackupReplace, Namespaced: true, Key: activeJob.key})
 	jobLedgers = DefineTable(Table[jobLedger]{Name: "job_ledger", Section: 142, Level: 2, Backup: BackupReplace, Key: func(jobLedger) string { return jobLedgerKey }})

@@ -84,7 +84,7 @@ func (s *Schedule) validate() error {
 }
 
 // Schedules holds the schedules of all namespaces.
-var Schedules = DefineTable(Table[Schedule]{Name: "schedules", Section: 144, Level: 2, Namespaced: true, Key: Schedule.Key})
+var Schedules = DefineTable(Table[Schedule]{Name: "schedules", Section: 144, Level: 2, Namespaced: true, Key: Schedule.Key, Refs: Schedule.addRefs})
 
 // CmdCreateSchedule stores a Schedule for the command's principal.
 var CmdCreateSchedule = DefineCommand(145, "create_schedule", 2, func(tx *Tx, s *Schedule) Result {

@@ -22,6 +22,10 @@ type Table[Row any] struct {
 	Backup  BackupMode
 	Local   func(Row) bool // optional: rows that backups leave out
 
+	// Refs adds what a row keeps in the blob store. Content that nothing refers to is collected,
+	// so TestEveryTableDeclaresItsRefs fails for a new table without it.
+	Refs func(Row, *RefScan)
+
 	// Namespaced means that keys start with "NAMESPACE/", and that a namespace
 	// cannot be deleted while it has rows.
 	Namespaced bool
@@ -43,6 +47,7 @@ type tableDef struct {
 	level  uint32
 	backup BackupMode
 	local  func(row any) bool
+	refs   func(row any, scan *RefScan) // may be nil
 	decode func(record []byte) (*rowtree.Entry, error)
 	rowOf  func(*rowtree.Entry) any
 	row    any // a pointer to a zero row, for the golden files
@@ -78,6 +83,9 @@ func DefineTable[Row any](t Table[Row]) *Table[Row] {
 			}
 			return t.entryOf(row), nil
 		},
+	}
+	if t.Refs != nil {
+		tableDefs[s].refs = func(row any, scan *RefScan) { t.Refs(row.(Row), scan) }
 	}
 	return &t
 }

@@ -60,7 +60,14 @@ type Volume struct {
 func (v Volume) Key() string { return v.Namespace + "/" + v.Name }
 
 // Volumes is keyed by namespace/name.
-var Volumes = DefineTable(Table[Volume]{Name: "volumes", Section: 191, Level: VolumeLevel, Backup: BackupMerge, Namespaced: true, Key: Volume.Key})
+var Volumes = DefineTable(Table[Volume]{
+	Name: "volumes", Section: 191, Level: VolumeLevel, Backup: BackupMerge, Namespaced: true, Key: Volume.Key,
+	Refs: func(v Volume, scan *RefScan) {
+		for _, digest := range v.Blobs() {
+			scan.Blob(v.Namespace, digest)
+		}
+	},
+})
 
 // ValidateVolumeName checks the name of a volume.
 func ValidateVolumeName(name string) error {

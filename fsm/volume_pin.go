@@ -35,9 +35,20 @@ func (p VolumePin) Version(ref VolumeRef) (_ VolumeVersion, pinned bool) {
 	return VolumeVersion{}, false
 }
 
+// addRefs adds those of the versions whose volumes still exist.
+func (p VolumePin) addRefs(scan *RefScan) {
+	for _, version := range p.Versions {
+		if _, r := version.Ref.Find(scan.View); r.Code == OK {
+			scan.Blob(p.Namespace, version.Blob)
+		}
+	}
+}
+
 var (
 	// VolumePins has the versions of unfinished tasks, steps and jobs: see pinUsers.
-	VolumePins = DefineTable(Table[VolumePin]{Name: "volume_pins", Section: 192, Level: VolumeLevel, Backup: BackupReplace, Key: VolumePin.key})
+	VolumePins = DefineTable(Table[VolumePin]{
+		Name: "volume_pins", Section: 192, Level: VolumeLevel, Backup: BackupReplace, Key: VolumePin.key, Refs: VolumePin.addRefs,
+	})
 	// MemoryVolumes has the versions that memory images were made on. Their digests are the users.
 	MemoryVolumes = DefineTable(Table[VolumePin]{Name: "memory_volumes", Section: 193, Level: VolumeLevel, Backup: BackupMerge, Key: VolumePin.key})
 )

@@ -22,7 +22,8 @@ type Workspace struct {
 // Workspaces is keyed by namespace/name.
 var Workspaces = DefineTable(Table[Workspace]{
 	Name: "workspaces", Section: 165, Level: 2, Backup: BackupReplace, Namespaced: true,
-	Key: func(w Workspace) string { return w.Namespace + "/" + w.Name },
+	Key:  func(w Workspace) string { return w.Namespace + "/" + w.Name },
+	Refs: func(w Workspace, scan *RefScan) { scan.Blob(w.Namespace, w.Blob) },
 })
 
 // ValidateWorkspaceName checks the name of a workspace.

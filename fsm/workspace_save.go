@@ -37,7 +37,7 @@ func (s *WorkspaceSave) featureLevel() uint32 {
 
 // WorkspaceSaves is keyed by namespace/name.
 var WorkspaceSaves = DefineTable(Table[WorkspaceSave]{
-	Name: "workspace_saves", Section: 169, Level: WorkspaceLevel, Backup: BackupMerge, Namespaced: true,
+	Name: "workspace_saves", Section: 169, Level: WorkspaceLevel, Backup: BackupMerge, Namespaced: true, Refs: WorkspaceSave.addRefs,
 	Key: func(s WorkspaceSave) string { return s.Namespace + "/" + s.Name },
 })
 

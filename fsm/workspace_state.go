@@ -86,7 +86,7 @@ const (
 
 // WorkspaceStates is keyed by namespace/name.
 var WorkspaceStates = DefineTable(Table[WorkspaceState]{
-	Name: "workspace_states", Section: 168, Level: WorkspaceLevel, Backup: BackupReplace,
+	Name: "workspace_states", Section: 168, Level: WorkspaceLevel, Backup: BackupReplace, Refs: WorkspaceState.addRefs,
 	Key: func(w WorkspaceState) string { return w.Namespace + "/" + w.Name },
 })
 

@@ -157,28 +157,16 @@ var attemptHooks = []attempt.Hook{
 	gang.Hook,                         // last: nothing can postpone an attempt that has begun
 }
 
+// inputSources add to what a working directory starts with, in this order.
+var inputSources = []workdir.DefinedInputs{jobs.InputsFromItems, jobs.InputsFromSteps, workspace.InputsFromLastSave}
+
 // resumers upload the parts of the results that the node has stored before a restart.
 var resumers = map[string]attempt.Resumer{workdir.PartKind: workdir.Resume, volumes.PartKind: volumes.Resume}
 
 // These tell lower layers about the features above them. They apply to the whole process, so a
 // program that opens stored state without starting a node has them too.
 func init() {
-	// What tables refer to. A collection deletes every blob that nothing holds.
-	blobs.Hold(images.HoldImported)
-	blobs.Hold(volumes.HoldVersions)
-	blobs.Hold(jobs.HoldFiles)
-	blobs.Hold(workspace.HoldSaves)
-	blobs.Hold(workspace.HoldMemoryImages)
-
-	// What specs refer to, besides their inputs.
-	blobs.HoldSpec(images.HoldTaskImage)
-	blobs.HoldSpec(jobs.HoldItems)
-	blobs.HoldSpec(workspace.HoldTaskSave)
-
-	// What a working directory starts with, in this order.
-	workdir.AddInputs(jobs.InputsFromItems)
-	workdir.AddInputs(jobs.InputsFromSteps)
-	workdir.AddInputs(workspace.InputsFromLastSave)
+	workdir.UseInputs(inputSources)
 
 	// How the outputs of a job's tasks are told apart in a bucket.
 	bucketoutput.NameItems(jobs.OwnDir)

@@ -7,6 +7,7 @@ import (
 
 	"holdfast/node/internal/framework/feature"
 	"holdfast/node/internal/security/ratelimit"
+	"holdfast/node/internal/storage/workdir"
 )
 
 // guards P8
@@ -24,6 +25,15 @@ func TestEveryFeatureIsListedOnce(t *testing.T) {
 	for _, f := range feature.Defined() {
 		if i := slices.Index(features, f); i < 0 || slices.Contains(features[i+1:], f) {
 			t.Errorf("%v must be listed once in features", f)
+		}
+	}
+}
+
+// A source that is not listed compiles, and its tasks start without its files.
+func TestEveryInputSourceIsListedOnce(t *testing.T) {
+	for _, source := range workdir.AllInputs() {
+		if i := slices.Index(inputSources, source); i < 0 || slices.Contains(inputSources[i+1:], source) {
+			t.Errorf("the source %q must be listed once in inputSources", source)
 		}
 	}
 }

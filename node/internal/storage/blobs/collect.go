@@ -18,14 +18,11 @@ import (
 	"holdfast/node/internal/lib/share"
 )
 
-// Refs is the set of things that must not be collected.
-type Refs struct {
-	Now  time.Time // for holders that keep things up to an age
-	keys map[string]bool
-}
+// Refs is the set of things that must not be collected. It implements fsm.Refs.
+type Refs struct{ keys map[string]bool }
 
 // NewRefs returns an empty set.
-func NewRefs() *Refs { return &Refs{Now: time.Now(), keys: map[string]bool{}} }
+func NewRefs() *Refs { return &Refs{keys: map[string]bool{}} }
 
 // Keys yields the set's members, as keys of fsm.Blobs or fsm.StoredFiles.
 func (r *Refs) Keys() iter.Seq[string] { return maps.Keys(r.keys) }
@@ -49,41 +46,11 @@ func (r *Refs) anyOutputs(namespace string, sets []fsm.TaskSet) bool {
 	return false
 }
 
-// Spec keeps everything that a task with this spec would read.
-func (r *Refs) Spec(spec *fsm.Spec) {
-	namespace := fsm.NamespaceName(spec.Shape.Namespace)
-	r.Blob(namespace, spec.StdinBlob)
-	for _, in := range spec.Inputs {
-		r.Blob(namespace, in.Blob)
-		r.Outputs(namespace, in.Task)
-	}
-	for _, hold := range specHolders {
-		hold(spec, r)
-	}
-}
-
-var (
-	holders     []func(fsm.View, *Refs)
-	specHolders []func(*fsm.Spec, *Refs)
-)
-
-// Hold registers, during package initialization, a function that adds what a
-// feature's tables reference. It runs on a server before each collection.
-func Hold(hold func(fsm.View, *Refs)) { holders = append(holders, hold) }
-
-// HoldSpec is Hold for a feature's spec fields. It sees every unfinished task.
-func HoldSpec(hold func(*fsm.Spec, *Refs)) { specHolders = append(specHolders, hold) }
-
 // references reads the tables before and after the tasks, so that it sees a
 // reference that moves from one to the other meanwhile.
 func references(state *fsm.State, now time.Time) (*Refs, error) {
 	refs := NewRefs()
-	refs.Now = now
-	tables := func() {
-		for _, hold := range holders {
-			hold(state.View(), refs)
-		}
-	}
+	tables := func() { state.View().AddRefs(refs, now.UnixNano()) }
 	tables()
 	defer tables()
 	filter := fsm.Filter{States: []fsm.TaskState{fsm.Queued, fsm.Running}, Followers: true}
@@ -94,7 +61,7 @@ func references(state *fsm.State, now time.Time) (*Refs, error) {
 			if err := fsm.Unmarshal(task.SpecBytes, &spec); err != nil {
 				return nil, fmt.Errorf("decode the spec of task %s: %w", task.ID, err)
 			}
-			refs.Spec(&spec)
+			spec.AddRefs(refs)
 			refs.Outputs(fsm.NamespaceName(task.Shape.Namespace), task.ID)
 			filter.After = task.ID
 		}

@@ -20,7 +20,6 @@ import (
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/settings"
 	"holdfast/node/internal/lib/diskspace"
-	"holdfast/node/internal/storage/blobs"
 )
 
 // Service is a node's access to images. Its exported methods are for servers.
@@ -71,20 +70,6 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	}
 	return s, nil
 })
-
-// HoldImported keeps the blobs of imported images.
-func HoldImported(view fsm.View, refs *blobs.Refs) {
-	for image := range fsm.Images.Scan(view, "", "") {
-		refs.Blob(image.Namespace, image.Blob)
-	}
-}
-
-// HoldTaskImage keeps the blob of a spec's image.
-func HoldTaskImage(spec *fsm.Spec, refs *blobs.Refs) {
-	if spec.Image != nil {
-		refs.Blob(fsm.NamespaceName(spec.Shape.Namespace), spec.Image.Blob)
-	}
-}
 
 var (
 	cacheBytes = sizeSetting("images.cache", "Size of each node's cache of unpacked images.", "40GiB")

@@ -19,7 +19,6 @@ import (
 
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/feature"
-	"holdfast/node/internal/storage/blobs"
 	"holdfast/node/internal/storage/workcopy"
 	"holdfast/node/internal/storage/workcopy/savefile"
 )
@@ -48,25 +47,4 @@ func (s *Service) openCopies(yield func(workcopy.OpenCopy) bool) {
 		m := key.(*volumeMount)
 		return yield(workcopy.OpenCopy{Namespace: m.Volume.Namespace, Files: m.Files, UsedBytes: m.usedBytes.Load()})
 	})
-}
-
-// HoldVersions keeps the versions of volumes, and those that tasks and jobs have.
-func HoldVersions(view fsm.View, refs *blobs.Refs) {
-	for v := range fsm.Volumes.Scan(view, "", "") {
-		for _, digest := range v.Blobs() {
-			refs.Blob(v.Namespace, digest)
-		}
-	}
-	for pin := range fsm.VolumePins.Scan(view, "", "") {
-		HoldPin(view, refs, pin)
-	}
-}
-
-// HoldPin keeps those of a pin's versions whose volumes still exist.
-func HoldPin(view fsm.View, refs *blobs.Refs, pin fsm.VolumePin) {
-	for _, version := range pin.Versions {
-		if _, r := version.Ref.Find(view); r.Code == fsm.OK {
-			refs.Blob(pin.Namespace, version.Blob)
-		}
-	}
 }

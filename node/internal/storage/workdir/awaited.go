@@ -81,7 +81,7 @@ func (c awaitCheck) awaitedBlob(view *fsm.TaskView) string {
 func (c awaitCheck) blobsOf(task *attempt.Task) *blobs.Refs {
 	namespace := task.Namespace()
 	refs := blobs.NewRefs()
-	refs.Spec(&task.Spec)
+	task.Spec.AddRefs(refs)
 	for _, mount := range task.Shape.Volumes {
 		v, _ := fsm.FindVolume(c.host.State, namespace, mount.Name)
 		pinned, _ := fsm.PinnedVersion(c.host.State, task.TaskView, v.Ref())

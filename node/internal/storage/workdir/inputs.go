@@ -56,11 +56,36 @@ func plainInputs(inputs ...fsm.Input) []Input {
 	return list
 }
 
-var inputSources []InputSource
+// DefinedInputs is a source that UseInputs can take.
+type DefinedInputs struct {
+	name   string
+	source *InputSource
+}
 
-// AddInputs registers a source during package initialization. The feature must
-// blobs.Hold what the source returns.
-func AddInputs(source InputSource) { inputSources = append(inputSources, source) }
+func (d DefinedInputs) String() string { return d.name }
+
+var (
+	definedInputs []DefinedInputs
+	inputSources  []InputSource
+)
+
+// DefineInputs declares a source during package initialization. It has no effect until it is listed in
+// node/features.go, which a test checks. The feature's tables must refer to what it returns: see fsm.Table.Refs.
+func DefineInputs(name string, source InputSource) DefinedInputs {
+	defined := DefinedInputs{name, &source}
+	definedInputs = append(definedInputs, defined)
+	return defined
+}
+
+// AllInputs returns every source that has been defined.
+func AllInputs() []DefinedInputs { return slices.Clone(definedInputs) }
+
+// UseInputs sets the sources during package initialization, in the order in which they fill a working directory.
+func UseInputs(list []DefinedInputs) {
+	for _, defined := range list {
+		inputSources = append(inputSources, *defined.source)
+	}
+}
 
 // stdinName stands for standard input in a list of inputs.
 const stdinName = ""

@@ -60,24 +60,12 @@ type ItemInput struct {
 }
 
 // InputsFromItems gives an array's task the files of its item.
-var InputsFromItems = workdir.InputSource{
+var InputsFromItems = workdir.DefineInputs("items", workdir.InputSource{
 	Applies: func(spec *fsm.Spec) bool {
 		return spec.Items != nil && len(spec.Items.Content)+len(spec.Items.Access) > 0
 	},
 	Listed: itemInputs,
-}
-
-// HoldItems keeps the items of an array, and their files.
-func HoldItems(spec *fsm.Spec, refs *blobs.Refs) {
-	if spec.Items == nil {
-		return
-	}
-	namespace := fsm.NamespaceName(spec.Shape.Namespace)
-	refs.Blob(namespace, spec.Items.Records)
-	for _, digest := range spec.Items.Content {
-		refs.Blob(namespace, digest)
-	}
-}
+})
 
 // StoreItems stores an array's items, for fsm.Spec.Items. produce must add count of them.
 func StoreItems(ctx context.Context, h *feature.Host, namespace string, count int, produce func(add func(Item) error) error) (*fsm.Items, error) {

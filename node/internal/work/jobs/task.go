@@ -13,23 +13,15 @@ import (
 	"holdfast/node/internal/storage/workdir"
 )
 
-const (
-	// keepForRetry is how long the files of a job that did not succeed are kept.
-	keepForRetry = 7 * 24 * time.Hour
-	// keepForDownload is the same for one that did. Beyond the quota,
-	// a large array's first tasks are forgotten, and nothing else keeps their outputs.
-	keepForDownload = time.Hour
-)
-
 // Hook sets the variables of a job's task.
 var Hook attempt.Hook = setEnvironment
 
 // InputsFromSteps gives a job's task the outputs of the steps that it needs.
-var InputsFromSteps = workdir.InputSource{
+var InputsFromSteps = workdir.DefineInputs("steps", workdir.InputSource{
 	Applies: func(spec *fsm.Spec) bool { return spec.Element != nil && spec.Element.HasSources },
 	Listed:  SourceInputs,
 	Awaited: sourceContent,
-}
+})
 
 func setEnvironment(ctx context.Context, a *attempt.Attempt) error {
 	e := a.Spec.Element
@@ -83,72 +75,3 @@ var fetchLine = attempt.DefineLookup("jobs.line", func(ctx context.Context, h *f
 	line, err := readLine(ctx, h, fsm.NamespaceName(task.Shape.Namespace), step.Lines, task.Spec.Element.Position)
 	return line, blobs.AttemptError(err)
 })
-
-// HoldFiles keeps what schedules and jobs may still read from being collected.
-func HoldFiles(v fsm.View, refs *blobs.Refs) {
-	outputs := map[fsm.StepRef]string{} // to namespace
-	holdInputs := func(p *fsm.JobPlan) {
-		for _, step := range p.Steps {
-			refs.Spec(step.Template())
-			refs.Blob(p.Namespace, step.Lines)
-			refs.Blob(p.Namespace, step.Keys)
-			for _, digest := range step.LateBlobs() {
-				refs.Blob(p.Namespace, digest)
-			}
-			for _, ref := range step.Sources {
-				outputs[ref] = p.Namespace
-			}
-		}
-	}
-	for s := range fsm.Schedules.Scan(v, "", "") {
-		holdInputs(&s.Plan)
-		if s.Source != nil {
-			for _, digest := range append([]string{s.Source.Job}, s.Source.Blobs...) {
-				refs.Blob(s.Plan.Namespace, digest)
-			}
-		}
-	}
-	for j := range fsm.Jobs.Scan(v, "", "") {
-		age := refs.Now.Sub(time.Unix(0, j.FinishedAt))
-		if !j.State.Terminal() || j.State != fsm.Succeeded && age < keepForRetry {
-			holdInputs(&j.Plan)
-			holdListed(v, &j, refs, outputs)
-		} else if age > keepForDownload {
-			continue
-		}
-		for i, step := range j.Plan.Steps {
-			if len(step.Template().Outputs) > 0 {
-				outputs[fsm.StepRef{Job: j.ID, Step: i}] = j.Plan.Namespace
-			}
-		}
-	}
-	for ref, namespace := range outputs {
-		if step, err := findStep(v, namespace, ref); err == nil {
-			refs.Blob(namespace, step.Keys) // they name the outputs
-		}
-		for _, t := range fsm.JobTasks(v, ref, 0) {
-			refs.Outputs(namespace, t.ID)
-		}
-		for _, id := range fsm.ResumedTasks(v, ref) {
-			refs.Outputs(namespace, id)
-		}
-	}
-}
-
-// holdListed keeps the outputs from which a job's late steps are filled, and those of their former tasks.
-func holdListed(v fsm.View, j *fsm.Job, refs *blobs.Refs, outputs map[fsm.StepRef]string) {
-	for i, step := range j.Plan.Steps {
-		if step.Late == nil {
-			continue
-		}
-		outputs[fsm.FormerStep(fsm.StepRef{Job: j.ID, Step: i})] = j.Plan.Namespace
-		for _, n := range step.Needs {
-			if n.List && n.Task != 0 {
-				refs.Outputs(j.Plan.Namespace, n.Task)
-			} else if n.List {
-				ref, _ := ListedStep(v, j, n)
-				outputs[ref] = j.Plan.Namespace
-			}
-		}
-	}
-}

@@ -74,7 +74,7 @@ func (f *files) chunksOf(b fsm.Blob, to string) (chunks []client.StoredChunk) {
 // blobsOf returns the digests of what a task with a spec would read.
 func blobsOf(spec *fsm.Spec) (digests []string) {
 	refs := blobs.NewRefs()
-	refs.Spec(spec)
+	spec.AddRefs(refs)
 	for key := range refs.Keys() {
 		if _, digest, _ := strings.Cut(key, "/"); fsm.ValidDigest(digest) {
 			digests = append(digests, digest)

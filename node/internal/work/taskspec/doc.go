@@ -40,7 +40,7 @@
 //  2. fsm/spec_task.go: append it to Spec, or to Shape if the state machine or scheduler reads it. The
 //     level tag gives its feature level and API name: cbor:"80,keyasint,omitempty" level:"15,gpus".
 //     Until every node knows that level, a spec that sets the field is refused with the names of the
-//     nodes to upgrade. Its default must be the zero value.
+//     nodes to upgrade. Its default must be the zero value. If it names a blob, add that in Spec.AddRefs.
 //  3. This package: convert, admit and show it as secretrefs.go does, and list those functions in
 //     fields.go.
 //  4. Use it in an attempt.Hook, which runs on the worker before each attempt's sandbox starts. Follow

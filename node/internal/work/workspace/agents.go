@@ -207,7 +207,7 @@ func (s *Service) adoptAgents() (digests []string) {
 func (s *Service) offerAgents(ctx context.Context) {
 	for {
 		var err error
-		if _, unknown := neededAgents(s.host.State.View()); unknown {
+		if hasImageOfUnknownAgent(s.host.State.View()) {
 			err = s.storeLocalAgents(ctx)
 		}
 		if err != nil && ctx.Err() == nil {

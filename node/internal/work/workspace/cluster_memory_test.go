@@ -264,7 +264,7 @@ func (c *cluster) shed() {
 }
 
 func (c *cluster) offerAgents() {
-	if _, unknown := neededAgents(c.state.View()); !unknown || c.level() < fsm.MemoryLevel {
+	if !hasImageOfUnknownAgent(c.state.View()) || c.level() < fsm.MemoryLevel {
 		return
 	}
 	for _, n := range c.sortedNodes() {
@@ -284,7 +284,7 @@ func (c *cluster) collectImages() {
 		return
 	}
 	refs := blobs.NewRefs()
-	HoldMemoryImages(c.state.View(), refs)
+	c.state.View().AddRefs(refs, c.state.Time.UnixNano())
 	held := slices.Collect(refs.Keys())
 	sweep := fsm.SweepBlobs{Before: c.state.Time.UnixNano() + 1}
 	for b := range fsm.Blobs.Scan(c.state, "", "") {

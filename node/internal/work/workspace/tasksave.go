@@ -24,13 +24,6 @@ import (
 // This file starts a task from a save. The task sees the files as a new workspace would, and
 // shares their layer with such workspaces. Its changes go to its own volume, and are never saved.
 
-// HoldTaskSave keeps the save that a task starts from.
-func HoldTaskSave(spec *fsm.Spec, refs *blobs.Refs) {
-	if spec.Save != nil {
-		refs.Blob(fsm.NamespaceName(spec.Shape.Namespace), spec.Save.Blob)
-	}
-}
-
 // IsNativeSave reports whether a save is known to have no owners.
 func IsNativeSave(state *fsm.State, namespace, save string) bool {
 	source := specOfSave(state, namespace, save)

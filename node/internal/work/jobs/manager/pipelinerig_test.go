@@ -23,12 +23,6 @@ import (
 	"holdfast/node/internal/work/programs"
 )
 
-// The rig collects blobs, so it needs these of the holders in node/features.go.
-func init() {
-	blobs.Hold(jobs.HoldFiles)
-	blobs.HoldSpec(jobs.HoldItems)
-}
-
 const testNamespace = fsm.DefaultNamespace
 
 // failer is a *testing.T or a *rapid.T.
