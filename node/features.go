@@ -119,43 +119,21 @@ var features = []feature.Feature{
 	grade.Feature,
 }
 
-// attemptHooks prepare each attempt in this order. A later hook overrides the
-// variables of an earlier one, and finishes before it. The executor puts reuse.Store.Hook first.
-var attemptHooks = []attempt.Hook{
-	attempt.NamespaceHook,             // first: an attempt that it postpones has prepared nothing
-	hostmounts.Hook,                   // likewise
-	owners.Hook,                       // likewise
-	attempt.DiskHook,                  // likewise
-	bucketoutput.Hook,                 // likewise
-	attempt.DevicesHook,               // likewise
-	grade.Hook,                        // before any hook that dials
-	batch.Hook,                        // offers the working directory of a running sandbox
-	images.Hook,                       // early: an image only gives defaults
-	owners.AccountHook,                // replaces an image's HOME
-	hostgroups.Hook,                   // adds the host's names to that account
-	owners.OfferedHook,                // and the paths that a Slurm job gets unasked
-	hostmounts.SubmountHook,           // and names the file systems that it must not touch
-	owners.HiddenHook,                 // then records its hidden directories
-	volumes.Hook,                      // finishes after the outputs, which decide on success
-	workdir.Hook(workcopy.ShareInput), // the working directory, with the inputs
-	workspace.TaskHook,                // likewise, for a task that starts from a save
-	sessions.Hook,                     // further commands for tasks that are not workspaces
-	servicestep.Hook,                  // checks readiness with one of those
-	workspace.Hook,                    // needs that directory, and saves it before it is removed
-	egress.Hook,                       // the proxy's variables replace an image's
-	jobs.Hook,                         // the HOLDFAST_ variables of jobs and arrays
-	jobs.ItemHook,                     // and those of an array's item
-	jobs.RestartHook,                  // and SLURM_RESTART_COUNT
-	programs.Hook,                     // only records
-	slurmjob.Hook,                     // the supervisor of a batch script
-	jobsocket.Hook,                    // the socket for Slurm's commands
-	attempt.DriversHook,               // extends the search paths of an image
-	attempt.UsageHook,                 // only watches
-	gangnet.Hook,                      // waits until the other members have got this far
-	attempt.DeadlineHook,              // after those that take time
-	secrets.Hook,                      // nothing after it sets a variable
-	gang.Hook,                         // last: nothing can postpone an attempt that has begun
+// attemptHooks prepare each attempt. attempt.Phases says what belongs in each phase, and TestHookOrder
+// why one hook precedes another. The executor puts reuse.Store.Hook first.
+var attemptHooks = attempt.Phases{
+	Admit:   []attempt.Hook{attempt.NamespaceHook, hostmounts.Hook, owners.Hook, attempt.DiskHook, bucketoutput.Hook, attempt.DevicesHook},
+	Base:    []attempt.Hook{grade.Hook, batch.Hook, images.Hook},
+	Account: []attempt.Hook{owners.AccountHook, hostgroups.Hook, owners.OfferedHook, hostmounts.SubmountHook, owners.HiddenHook},
+	Files:   []attempt.Hook{volumes.Hook, workdirHook, workspace.TaskHook, sessions.Hook, servicestep.Hook, workspace.Hook},
+	Environment: []attempt.Hook{
+		egress.Hook, jobs.Hook, jobs.ItemHook, jobs.RestartHook, programs.Hook, slurmjob.Hook, jobsocket.Hook,
+		attempt.DriversHook, attempt.UsageHook,
+	},
+	Launch: []attempt.Hook{gangnet.Hook, attempt.DeadlineHook, secrets.Hook, gang.Hook},
 }
+
+var workdirHook = workdir.Hook(workcopy.ShareInput)
 
 // inputSources add to what a working directory starts with, in this order.
 var inputSources = []workdir.DefinedInputs{jobs.InputsFromItems, jobs.InputsFromSteps, workspace.InputsFromLastSave}

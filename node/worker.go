@@ -64,7 +64,7 @@ func (n *Node) newWorker() {
 	features := func() *feature.Host { return n.features }
 	executor := n.parts.executor
 	if executor == nil {
-		executor = n.sandboxes.Executor(attemptHooks, features, n.description)
+		executor = n.sandboxes.Executor(attemptHooks.Hooks(), features, n.description)
 	}
 	n.results = &results.Store{
 		Dir: n.folder, Key: n.identity.StoreKey, Node: fsm.NodeID(n.id), SyncLogs: n.outputs.Sync, Log: n.log,

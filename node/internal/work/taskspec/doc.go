@@ -44,7 +44,7 @@
 //  3. This package: convert, admit and show it as secretrefs.go does, and list those functions in
 //     fields.go.
 //  4. Use it in an attempt.Hook, which runs on the worker before each attempt's sandbox starts. Follow
-//     node/internal/security/secrets/deliver.go, and list the hook in node/features.go.
+//     node/internal/security/secrets/deliver.go, and the recipe in package attempt.
 //  5. Add a flag to specFeatures in cmd/holdfast/internal/clispec, put it in a group
 //     (runner/flaggroups.go), and run "make docs".
 //
