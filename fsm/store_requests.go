@@ -48,3 +48,12 @@ func (r *requestTable) add(e remembered, keep uint64) {
 		}
 	}
 }
+
+// TookEffect reports whether a command with a request ID is among the remembered ones. A request
+// that proposes other commands before that one asks this to recognize its retry.
+func (s *State) TookEffect(id RequestID) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	_, remembered := s.m.requests.get(id)
+	return remembered
+}

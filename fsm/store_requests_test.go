@@ -20,6 +20,9 @@ func TestRetriedCommandTakesEffectOnce(t *testing.T) {
 		t.Fatalf("%+v", res)
 	}
 	r.batch(submit(3), submit(4)) // 1 is now beyond the window
+	if r.s.TookEffect(RequestID{1}) || !r.s.TookEffect(RequestID{2}) || r.s.TookEffect(RequestID{9}) {
+		t.Error("TookEffect must be true for exactly the remembered IDs")
+	}
 	if res := r.batch(submit(2)).Results[0]; res != want[2] {
 		t.Fatalf("2 was forgotten too early: %+v", res)
 	}
