@@ -3,6 +3,7 @@ package featuretest
 import (
 	"bytes"
 	"context"
+	"io"
 	"net/http"
 	"runtime"
 	"strings"
@@ -113,4 +114,59 @@ func TestRestoreOneWorkspace(t *testing.T) {
 	workspaceExpect(t, c, "old", "read day <f; test -s large && echo $day $VERSION", "monday v1\n")
 	workspaceExpect(t, c, "dev", "cat f", "own\n")
 	secretOK(t, c.DeleteWorkspace(ctx, "old"))
+}
+
+// guards P15
+func TestRestoredWorkspaceStartsOrLeavesNothing(t *testing.T) {
+	suite.Mark(t, suite.Cluster)
+	t.Parallel()
+	server := secretCluster(t, 1)[0]
+	c, ctx := server.Admin, t.Context()
+	accessMust(c.CreateVolume(ctx, client.VolumeRequest{Name: "data"}))(t)
+	mounts := []client.VolumeMount{{Name: "data", Target: "/data", Mode: "rw"}}
+	workspaceCreate(t, c, client.WorkspaceRequest{Name: "dev", Spec: &client.TaskSpec{Volumes: mounts}})
+	workspaceExpect(t, c, "dev", "echo monday >f", "")
+	accessMust(c.SaveWorkspace(ctx, "dev"))(t)
+	_, key := backupKey(t)
+	loc := backup.Directory(t.TempDir(), nil)
+	accessMust(backup.Create(ctx, loc, key, c, backup.Options{}))(t)
+	b := backupLoad(t, loc, key)
+	expectRefusal := func(want string) {
+		t.Helper()
+		_, err := b.RestoreWorkspace(ctx, c, client.WorkspaceRestore{From: "dev", Name: "old"}, nil)
+		if !client.IsConflict(err) || !strings.Contains(err.Error(), want) {
+			t.Fatalf("got %v, want a conflict with %q", err, want)
+		}
+		_, err = c.Workspace(ctx, "old")
+		workspaceRefused(t, err, client.CodeNotFound)
+	}
+
+	expectRefusal("workspace dev") // only the start finds that the original writes the volume
+	secretOK(t, c.DeleteWorkspace(ctx, "dev"))
+	nodetest.Eventually(t, func() error { return c.DeleteVolume(ctx, "data") })
+	accessMust(c.CreateVolume(ctx, client.VolumeRequest{Name: "data"}))(t)
+	expectRefusal("backup restore --only volume:default/data=data-restored")
+	accessMust(b.RestoreThings(ctx, c, client.PartialRestore{Only: []string{"volume:default/data=data-restored"}}, nil))(t)
+
+	token := server.Token(t, "admin")
+	for _, try := range []string{"the request", "its retry"} {
+		accessMust(b.State.Seek(0, io.SeekStart))(t)
+		snapshot := bytes.NewReader(accessMust(io.ReadAll(b.State))(t))
+		req := accessMust(http.NewRequestWithContext(ctx, http.MethodPost, "https://"+server.Addr()+"/v1/workspaces/old/restore?from=dev", snapshot))(t)
+		req.Header = http.Header{"Authorization": {"Bearer " + token}, "Content-Type": {"application/octet-stream"}, "Idempotency-Key": {"once"}}
+		resp := accessMust(server.HTTP.Do(req))(t)
+		body := accessMust(io.ReadAll(resp.Body))(t)
+		secretOK(t, resp.Body.Close())
+		if resp.StatusCode != http.StatusOK {
+			t.Fatalf("%s gets %s: %s", try, resp.Status, body)
+		}
+	}
+	if w := accessMust(c.Workspace(ctx, "old"))(t); w.State == "stopped" {
+		t.Errorf("it was not started: %+v", w)
+	}
+	workspaceExpect(t, c, "old", "cat f; echo tuesday >/data/f", "monday\n")
+	secretOK(t, c.DeleteWorkspace(ctx, "old"))
+	if v := accessMust(c.Volume(ctx, "data"))(t); v.Version != 0 {
+		t.Errorf("it has written to the namesake of its volume: %+v", v)
+	}
 }

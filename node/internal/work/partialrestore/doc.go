@@ -11,5 +11,8 @@
 // A restored thing is created anew. It never passes to another user, namespace or volume just because
 // that has the old name: see fsm.Original.
 //
+// 'backup restore-workspace' is such a restore of one workspace (workspace.go). The workspace manager
+// chooses the owner, because that takes the policy, and starts the workspace afterwards.
+//
 // The leader runs one duty, which drops the remains of abandoned restores. There are no locks.
 package partialrestore

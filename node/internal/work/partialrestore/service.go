@@ -49,6 +49,16 @@ type Request struct {
 	client.PartialRestore
 	Principal string
 	Namespace string // of the names that give none
+
+	workspaceOwner string // if set, replaces the owner that the plan has chosen; see RestoreWorkspace
+}
+
+func (req Request) plan(c *comparison, gone func(client.StoredChunk) bool, reserved reservation) (*plan, error) {
+	p, err := newPlan(c, req.PartialRestore, req.Namespace, gone, reserved)
+	if err == nil && req.workspaceOwner != "" {
+		p.rows.Workspaces[0].Workspace.Owner = req.workspaceOwner
+	}
+	return p, err
 }
 
 func (s *Service) compare(ctx context.Context, saved *fsm.State) (*comparison, error) {
@@ -66,7 +76,7 @@ func (s *Service) Restore(ctx context.Context, saved *fsm.State, req Request) (*
 		return nil, err
 	}
 	var gone func(client.StoredChunk) bool
-	p, err := newPlan(c, req.PartialRestore, req.Namespace, gone, reservation{})
+	p, err := req.plan(c, gone, reservation{})
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +94,7 @@ func (s *Service) Restore(ctx context.Context, saved *fsm.State, req Request) (*
 	}
 	if len(absent) > 0 && req.AllowIncomplete {
 		gone, absent = among(absent), nil
-		p, err = newPlan(c, req.PartialRestore, req.Namespace, gone, reservation{})
+		p, err = req.plan(c, gone, reservation{})
 		if err != nil {
 			return nil, err
 		}
@@ -109,7 +119,7 @@ func (s *Service) Restore(ctx context.Context, saved *fsm.State, req Request) (*
 		return nil, err
 	}
 	checked := p.work
-	p, err = newPlan(c, req.PartialRestore, req.Namespace, gone, reserved)
+	p, err = req.plan(c, gone, reserved)
 	if err != nil {
 		return nil, err
 	}

@@ -7,64 +7,115 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/storage/workcopy"
-	"holdfast/node/internal/work/workspace"
+	"holdfast/node/internal/work/partialrestore"
 )
 
-// Restore starts a new workspace from the last save that one has in a backup's state.
+// restoredStartTimeout covers the two proposals that may follow a restore: the start, and the deletion if that fails.
+const restoredStartTimeout = time.Minute
+
+// Restore is a partial restore of one workspace under a new name, followed by its start.
 // Nothing is kept between the dry run, which lists the blobs to upload, and the restore.
 func (m *Manager) Restore(ctx context.Context, c *Request, backup *fsm.State, req client.WorkspaceRestore) (*client.RestoredWorkspace, error) {
 	*c.Target = fmt.Sprintf("%s/%.70s from %.70s in a backup dry_run=%t", c.Namespace, req.Name, req.From, req.DryRun)
-	l, p := newLaunch(req.Name, c.Principal, client.WorkspaceStart{})
-	if p != nil {
+	if _, p := newLaunch(req.Name, c.Principal, client.WorkspaceStart{}); p != nil {
 		return nil, p
 	}
 	source, err := findInBackup(backup, c.Namespace, req.From)
 	if err != nil {
 		return nil, err
 	}
-	if err := m.Refresh(ctx); err != nil {
-		return nil, err
-	}
-	spec := l.Fork(source)
-	if source.Blob == "" || spec == nil || len(spec.Inputs) > 0 {
+	if !hasFullSave(source) {
 		return nil, problem.New(client.CodeConflict, "workspace %s had no save when this backup was made: choose a later one", source.Name)
-	}
-	if req.DropGrants {
-		spec.DropGrants()
-	}
-	l.Memory = "" // the processes would repeat what they have done since
-	l.Notice = workcopy.JoinNotices(restoreNotice(source), rebindVolumes(m.Host.State.View(), backup.View(), spec))
-	if hasAccount := strings.HasPrefix(source.Owner, "user:") || strings.HasPrefix(source.Owner, "token:"); hasAccount {
-		if m.mayOwn(c.Namespace, source.Owner, source.CreatedAt, spec) == nil {
-			l.Create.Owner = source.Owner
-		}
-	}
-	if l.Create.Owner != source.Owner {
-		l.Notice = workcopy.JoinNotices(l.Notice, "it is yours and not "+source.Owner+"'s, who is gone or may not have it: see holdfast workspace transfer")
-	}
-	if p := m.inheritSpec(c, l, spec, client.WorkspaceStart{}); p != nil {
-		return nil, p
-	}
-	out := &client.RestoredWorkspace{Owner: l.Create.Owner, Notice: l.Notice}
-	if req.DryRun {
-		out.Blobs, err = m.planRestore(c, backup, l)
-		return out, err
-	}
-	if image := spec.Image; image != nil && image.Blob != "" { // the state checks only the save
-		if _, r := fsm.FindBlob(m.Host.State, c.Namespace, image.Blob); r.Code != fsm.OK {
-			return nil, r.Err()
-		}
 	}
 	id, err := c.ChangeID(c.Key, req)
 	if err != nil {
 		return nil, err
 	}
-	out.Workspace, err = m.submitLaunch(ctx, c, id, l)
-	return out, err
+	if err := m.Refresh(ctx); err != nil {
+		return nil, err
+	}
+	if isRetry := m.Host.State.TookEffect(id); isRetry {
+		w, err := m.currentWorkspace(c, req.Name)
+		if err != nil {
+			return nil, err
+		}
+		return &client.RestoredWorkspace{Workspace: w, Owner: w.Owner, Notice: restoreNotice(source)}, nil
+	}
+
+	restorer := partialrestore.Feature.Of(m.Host)
+	asked := partialrestore.WorkspaceRequest{WorkspaceRestore: req, Principal: c.Principal, Namespace: c.Namespace}
+	planned, err := restorer.PlanWorkspace(ctx, backup, asked)
+	if err != nil {
+		return nil, err
+	}
+	w, notice := planned.Record, restoreNotice(source)
+	if w.Owner != c.Principal && !m.mayKeep(w) {
+		w.Owner = c.Principal
+		notice = workcopy.JoinNotices(notice, "it is yours and not "+source.Owner+"'s, who is gone or may not have it: see holdfast workspace transfer")
+	}
+	if _, p := m.restartLaunch(c, w, client.WorkspaceStart{}); p != nil { // before anything is uploaded or added
+		return nil, p
+	}
+	out := &client.RestoredWorkspace{Owner: w.Owner, Notice: notice}
+	if req.DryRun {
+		out.Blobs = planned.Blobs
+		return out, nil
+	}
+	if err := restorer.RestoreWorkspace(ctx, backup, asked, w.Owner); err != nil {
+		return nil, err
+	}
+	out.Workspace, err = m.startRestored(ctx, c, id, w.Workspace)
+	if err != nil {
+		return nil, err
+	}
+	out.Workspace.Notice = workcopy.JoinNotices(notice, out.Workspace.Notice)
+	return out, nil
+}
+
+// hasFullSave reports whether a workspace can start from its last save alone.
+func hasFullSave(w fsm.WorkspaceRecord) bool {
+	spec := w.Spec()
+	return w.Blob != "" && spec != nil && (len(spec.Inputs) == 0 || w.SaveHasInputs())
+}
+
+// mayKeep reports whether the former owner of a restored workspace could create it today.
+func (m *Manager) mayKeep(w fsm.WorkspaceRecord) bool {
+	hasAccount := strings.HasPrefix(w.Owner, "user:") || strings.HasPrefix(w.Owner, "token:")
+	return hasAccount && m.mayOwn(w.Namespace, w.Owner, m.Host.State.Now(), w.Spec()) == nil
+}
+
+// startRestored starts a workspace that has just been added, or else deletes it, so that the
+// request can be repeated. It outlasts its caller for the same reason.
+func (m *Manager) startRestored(ctx context.Context, c *Request, id fsm.RequestID, planned fsm.Workspace) (*client.Workspace, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), restoredStartTimeout)
+	defer cancel()
+	added, exists := m.Host.State.Workspace(planned.Key())
+	if !exists || added.Owner != planned.Owner || added.Blob != planned.Blob {
+		return nil, problem.New(client.CodeConflict, "workspace %s was restored, but another request has changed or deleted it", planned.Name).WithEffect(problem.EffectOK)
+	}
+	started, failure := m.restartWorkspace(ctx, c, id, added, client.WorkspaceStart{})
+	if failure == nil {
+		return started, nil
+	}
+	if m.deleteUnstarted(ctx, c, added.Workspace) {
+		return nil, failure
+	}
+	return nil, problem.New(client.CodeConflict, "workspace %s was restored, but may not have started: %v; see holdfast workspace get %[1]s", added.Name, failure).WithEffect(problem.EffectOK)
+}
+
+// deleteUnstarted reports whether it has deleted a restored workspace. It leaves one that somebody has started.
+func (m *Manager) deleteUnstarted(ctx context.Context, c *Request, w fsm.Workspace) bool {
+	if m.Refresh(ctx) != nil {
+		return false
+	}
+	if now, _ := fsm.Workspaces.Get(m.Host.State, w.Key()); now.Task != w.Task {
+		return false
+	}
+	_, err := m.Host.Propose(ctx, c.Principal, fsm.CmdDeleteWorkspace, fsm.DeleteWorkspace{Namespace: w.Namespace, Name: w.Name, Owner: w.Owner})
+	return err == nil
 }
 
 func findInBackup(backup *fsm.State, namespace, name string) (fsm.WorkspaceRecord, error) {
@@ -95,28 +146,4 @@ func restoreNotice(source fsm.WorkspaceRecord) string {
 		notice += ", without the processes"
 	}
 	return notice
-}
-
-// planRestore refuses what would fail after the upload, and lists the blobs that a launch needs.
-func (m *Manager) planRestore(c *Request, backup *fsm.State, l *workspace.Launch) (lists []client.ChunkList, err error) {
-	if _, taken := fsm.Workspaces.Get(m.Host.State, c.Namespace+"/"+l.Create.Name); taken {
-		return nil, problem.New(client.CodeConflict, "workspace %q already exists: choose another name", l.Create.Name)
-	}
-	digests := []string{l.Create.From}
-	if image := l.Spec.Image; image != nil && image.Blob != "" {
-		digests = append(digests, image.Blob)
-	}
-	for _, digest := range digests {
-		whole, r := fsm.FindBlob(backup, c.Namespace, digest)
-		if r.Code != fsm.OK {
-			return nil, problem.New(client.CodeConflict, "the backup does not list the workspace's blob %s: choose another backup", digest)
-		}
-		var list client.ChunkList
-		for part := range whole.Chunks() {
-			chunk, _ := fsm.Blobs.Get(backup, c.Namespace+"/"+part) // a list holds its chunks
-			list.Chunks = append(list.Chunks, blob.Chunk{Digest: part, Size: chunk.Size})
-		}
-		lists = append(lists, list)
-	}
-	return lists, nil
 }

@@ -60,6 +60,15 @@ func (m *Manager) start(ctx context.Context, c *Request, name string, req client
 
 // restartWorkspace gives a stopped workspace a new task.
 func (m *Manager) restartWorkspace(ctx context.Context, c *Request, id fsm.RequestID, w fsm.WorkspaceRecord, change client.WorkspaceStart) (*client.Workspace, error) {
+	l, p := m.restartLaunch(c, w, change)
+	if p != nil {
+		return nil, p
+	}
+	return m.submitLaunch(ctx, c, id, l)
+}
+
+// restartLaunch returns the admitted launch that would start a stopped workspace.
+func (m *Manager) restartLaunch(c *Request, w fsm.WorkspaceRecord, change client.WorkspaceStart) (*workspace.Launch, *problem.Error) {
 	l, p := newLaunch(w.Name, w.Owner, change)
 	if p != nil {
 		return nil, p
@@ -72,10 +81,7 @@ func (m *Manager) restartWorkspace(ctx context.Context, c *Request, id fsm.Reque
 	if change.FilesOnly {
 		l.Memory = ""
 	}
-	if p := m.inheritSpec(c, l, spec, change); p != nil {
-		return nil, p
-	}
-	return m.submitLaunch(ctx, c, id, l)
+	return l, m.inheritSpec(c, l, spec, change)
 }
 
 // startOnUse returns the workspace with its new task, which another request may have started.

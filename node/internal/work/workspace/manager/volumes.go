@@ -2,7 +2,6 @@ package manager
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -48,24 +47,4 @@ func (m *Manager) submitNew(ctx context.Context, c *Request, id fsm.RequestID, l
 		return nil, problem.New(client.CodeConflict, "%s", workcopy.JoinNotices(problem.From(err).Detail, notice))
 	}
 	return w, err
-}
-
-// rebindVolumes gives a backed-up spec the volumes that it meant, and names those of which the cluster has only a namesake.
-func rebindVolumes(own, backup fsm.View, spec *fsm.Spec) (notice string) {
-	namespace := fsm.NamespaceName(spec.Shape.Namespace)
-	for i, mount := range spec.Shape.Volumes {
-		meant, _ := fsm.FindVolume(backup, namespace, mount.Name)
-		isMeant := func(v fsm.Volume) bool { return v.CreatedAt == meant.CreatedAt }
-		// Up to 0.13.0, a restore renamed a volume whose name was taken.
-		candidates := fsm.Volumes.List(own, fmt.Sprintf("%s/%.45s-restored-", namespace, mount.Name))
-		if namesake, r := fsm.FindVolume(own, namespace, mount.Name); r.Code == fsm.OK {
-			candidates = append(candidates, namesake)
-		}
-		if found := slices.IndexFunc(candidates, isMeant); found >= 0 {
-			spec.Shape.Volumes[i].Name = candidates[found].Name
-		} else {
-			notice = workcopy.JoinNotices(notice, "volume "+mount.Name+" is not the one that it had when the backup was made")
-		}
-	}
-	return notice
 }
