@@ -24,10 +24,10 @@ type fetchFunc func(context.Context, []taskDownload) ([]taskDownload, error)
 
 // downloader fetches a job's outputs, the small ones many at a time.
 type downloader struct {
-	client *client.Client
-	meter  *taskio.Meter
-	files  atomic.Int64
-	singly atomic.Bool // a request for many has failed
+	client    *client.Client
+	extractor taskio.Extractor
+	files     atomic.Int64
+	singly    atomic.Bool // a request for many has failed
 	// gone says, by task ID, why outputs no longer exist, as when an object in a bucket has been changed.
 	gone map[string]error
 }
@@ -46,7 +46,7 @@ func (d *downloader) fetch(ctx context.Context, downloads []taskDownload) ([]tas
 	var mu sync.Mutex
 	err = inParallel(ctx, len(rest), func(ctx context.Context, i int) error {
 		t := rest[i]
-		got, err := d.meter.Download(ctx, d.client, *t.Outputs, nil, cmp.Or(t.staged, t.to))
+		got, err := d.extractor.Download(ctx, d.client, *t.Outputs, nil, cmp.Or(t.staged, t.to))
 		if !client.IsNotFound(err) {
 			return d.count(t, got, err)
 		}
@@ -91,7 +91,7 @@ func (d *downloader) fetchTogether(ctx context.Context, group []taskDownload) (m
 			missed = append(missed, t)
 			continue
 		}
-		got, err := d.meter.Extract(bytes.NewReader(content), t.Outputs.Size, nil, cmp.Or(t.staged, t.to))
+		got, err := d.extractor.Extract(bytes.NewReader(content), t.Outputs.Size, nil, cmp.Or(t.staged, t.to))
 		if err := d.count(t, got, err); err != nil {
 			return nil, err
 		}

@@ -17,7 +17,6 @@ import (
 	"testing"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/cli"
 )
 
 func check(t *testing.T, err error) {
@@ -86,13 +85,20 @@ func serveOnSocket(t *testing.T, handler http.Handler) *client.Client {
 	return cl
 }
 
+func runJob(t *testing.T, cl *client.Client, j *client.Job, o Options, cache string) (Result, error) {
+	plan, err := PlanJob(t.Context(), cl, j, o)
+	if err != nil {
+		return Result{}, err
+	}
+	return plan.Run(t.Context(), io.Discard, cache)
+}
+
 // download returns the contents of all files in the tasks' directories afterwards.
-func (s *outputServer) download(t *testing.T, o filesOptions) (string, error) {
+func (s *outputServer) download(t *testing.T, o Options) (string, error) {
 	cl := serveOnSocket(t, s.handler(t))
-	a := &cli.App{Out: io.Discard, Err: io.Discard, Env: func(string) (string, bool) { return "", false }}
 	j := &client.Job{ID: "j1", Steps: []client.JobStep{{Name: "a", Array: true, HasOutputs: true}}}
-	_, failure := jobFiles(t.Context(), a, cl, j, o)
-	names, err := filepath.Glob(filepath.Join(o.dir, "*", "*"))
+	_, failure := runJob(t, cl, j, o, "")
+	names, err := filepath.Glob(filepath.Join(o.Dir, "*", "*"))
 	check(t, err)
 	var contents []string
 	for _, name := range names {
@@ -106,7 +112,7 @@ func (s *outputServer) download(t *testing.T, o filesOptions) (string, error) {
 func TestGoneOutputsSpareTheRest(t *testing.T) {
 	s, dir := &outputServer{gone: []int64{1, 2}, old: true}, t.TempDir()
 	const want = "is incomplete: the outputs of 2 of 4 tasks could not be downloaded, starting with task t1"
-	if got, err := s.download(t, filesOptions{dir: dir}); got != "t0 t3" || !strings.Contains(fmt.Sprint(err), want) {
+	if got, err := s.download(t, Options{Dir: dir}); got != "t0 t3" || !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("into a new directory: %q, %v", got, err)
 	}
 	for _, index := range []string{"0", "2"} {
@@ -114,7 +120,7 @@ func TestGoneOutputsSpareTheRest(t *testing.T) {
 		check(t, os.WriteFile(filepath.Join(dir, index, "out"), []byte("local"), 0o644))
 	}
 	for _, replace := range []bool{true, false} {
-		if got, err := s.download(t, filesOptions{dir: dir, replace: replace}); got != "t0 local t3" || !strings.Contains(fmt.Sprint(err), want) {
+		if got, err := s.download(t, Options{Dir: dir, Replace: replace}); got != "t0 local t3" || !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("again, with replace %t: %q, %v", replace, got, err)
 		}
 	}
@@ -122,7 +128,7 @@ func TestGoneOutputsSpareTheRest(t *testing.T) {
 
 func TestFallbackToSingleDownloads(t *testing.T) {
 	for singles, s := range map[int32]*outputServer{0: {}, 1: {leftOut: []int64{2}}, 4: {old: true}} {
-		got, err := s.download(t, filesOptions{dir: t.TempDir()})
+		got, err := s.download(t, Options{Dir: t.TempDir()})
 		if got != "t0 t1 t2 t3" || err != nil || s.singles.Load() != singles {
 			t.Errorf("%q after %d single downloads, want %d: %v", got, s.singles.Load(), singles, err)
 		}

@@ -216,8 +216,8 @@ func JobResults(ctx context.Context, a *cli.App, cl *client.Client, j *client.Jo
 		cut, err = err, nil
 	}
 	noteBuckets(a, j)
-	o := filesOptions{dir: j.ID, skipBuckets: true}
-	if err == nil && slices.ContainsFunc(o.steps(j), func(s client.JobStep) bool { return s.Tasks.Succeeded > 0 }) {
+	o := Options{Dir: j.ID, SkipBuckets: true}
+	if err == nil && slices.ContainsFunc(o.Steps(j), func(s client.JobStep) bool { return s.Tasks.Succeeded > 0 }) {
 		if _, err = taskio.Persist(ctx, a, j.ID, func() (int64, error) { return jobFiles(ctx, a, cl, j, o) }); err != nil {
 			err = fmt.Errorf("%w\nTry: holdfast job files %s --to DIR", err, j.ID)
 		} else if len(j.Steps) == 1 && len(j.Steps[0].Key) > 0 {

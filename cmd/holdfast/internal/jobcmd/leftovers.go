@@ -18,7 +18,6 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/cmd/holdfast/internal/cli"
 )
 
 // leftovers decides what becomes of the files at a download's destination that it does not overwrite.
@@ -31,7 +30,7 @@ import (
 type leftovers struct {
 	client    *client.Client
 	job       *client.Job
-	options   filesOptions
+	options   Options
 	downloads []taskDownload
 	record    *downloadRecord
 
@@ -61,7 +60,7 @@ type earlierFile struct {
 	inTarget bool   // the download has its task
 }
 
-func newLeftovers(cl *client.Client, j *client.Job, o filesOptions, downloads []taskDownload, record *downloadRecord) *leftovers {
+func newLeftovers(cl *client.Client, j *client.Job, o Options, downloads []taskDownload, record *downloadRecord) *leftovers {
 	tasks := map[string]string{}
 	for _, d := range downloads {
 		tasks[d.Step] = cmp.Or(tasks[d.Step], d.ID)
@@ -74,14 +73,14 @@ func newLeftovers(cl *client.Client, j *client.Job, o filesOptions, downloads []
 
 // find takes the downloads that are staged, and fails if runs would be mixed.
 func (l *leftovers) find(ctx context.Context, staged []taskDownload) error {
-	if l.options.merge {
+	if l.options.Merge {
 		return nil
 	}
 	for _, f := range l.earlierFiles(ctx, staged) {
 		switch {
 		case l.isStale(ctx, f):
 			l.addStale(f.path)
-		case l.options.replace && l.record.isUnchanged(f.path) && l.isOtherRun(ctx, f):
+		case l.options.Replace && l.record.isUnchanged(f.path) && l.isOtherRun(ctx, f):
 			l.toDelete = append(l.toDelete, f.path)
 		}
 	}
@@ -94,18 +93,18 @@ func (l *leftovers) find(ctx context.Context, staged []taskDownload) error {
 	const mixed = "%s is not from this download of job %s, and would be mixed with its outputs: "
 	switch {
 	case len(l.undecided) > 0:
-		return fmt.Errorf(mixed+"holdfast deletes only its own unchanged downloads, so move such files away, choose another directory, or keep them with --merge", cli.Clean(l.undecided[0]), l.job.ID)
+		return fmt.Errorf(mixed+"holdfast deletes only its own unchanged downloads, so move such files away, choose another directory, or keep them with --merge", l.undecided[0], l.job.ID)
 	case len(l.stale) > 0:
-		return fmt.Errorf(mixed+"choose another directory, or give holdfast job files --replace to delete such files or --merge to keep them", cli.Clean(l.stale[0]), l.job.ID)
+		return fmt.Errorf(mixed+"choose another directory, or give holdfast job files --replace to delete such files or --merge to keep them", l.stale[0], l.job.ID)
 	}
 	return nil
 }
 
 // earlierFiles goes through the record, and notes the runs that the download replaces.
 func (l *leftovers) earlierFiles(ctx context.Context, staged []taskDownload) (files []earlierFile) {
-	steps, targetAt, stagedAt := l.options.steps(l.job), targetsOf(l.downloads), targetsOf(staged)
+	steps, targetAt, stagedAt := l.options.Steps(l.job), targetsOf(l.downloads), targetsOf(staged)
 	for _, key := range slices.Sorted(maps.Keys(l.record.files)) {
-		f := earlierFile{recordedFile: l.record.files[key], path: filepath.Join(l.options.dir, key)}
+		f := earlierFile{recordedFile: l.record.files[key], path: filepath.Join(l.options.Dir, key)}
 		taskDir, belongs := l.locate(&f, steps)
 		if _, err := os.Lstat(f.path); !belongs || err != nil {
 			continue
@@ -124,7 +123,7 @@ func (l *leftovers) earlierFiles(ctx context.Context, staged []taskDownload) (fi
 			files = append(files, f)
 		}
 		// Unrelated commands often have one step name, and their outputs one destination.
-		if !overwritten && (d.to == filepath.Clean(l.options.dir) || !l.matcher(ctx, f.step.Name)(f.name)) {
+		if !overwritten && (d.to == filepath.Clean(l.options.Dir) || !l.matcher(ctx, f.step.Name)(f.name)) {
 			continue
 		}
 		l.recognized = true
@@ -154,7 +153,7 @@ func (l *leftovers) addStale(file string) {
 	switch {
 	case !l.record.isUnchanged(file):
 		l.undecided = append(l.undecided, file)
-	case l.options.replace:
+	case l.options.Replace:
 		l.toDelete = append(l.toDelete, file)
 	default:
 		l.stale = append(l.stale, file)
@@ -163,11 +162,11 @@ func (l *leftovers) addStale(file string) {
 
 // findDroppedSteps finds the files of a replaced run's steps that this job does not have, as after a renaming.
 func (l *leftovers) findDroppedSteps() {
-	if l.options.step != "" {
+	if l.options.Step != "" {
 		return
 	}
 	for _, key := range slices.Sorted(maps.Keys(l.record.files)) {
-		f, file := l.record.files[key], filepath.Join(l.options.dir, key)
+		f, file := l.record.files[key], filepath.Join(l.options.Dir, key)
 		hasStep := slices.ContainsFunc(l.job.Steps, func(s client.JobStep) bool { return f.isOf(s.Name) })
 		if hasStep || f.Step == "" || f.Run == "" || !l.replacesRun(f.Run) {
 			continue
@@ -214,12 +213,12 @@ func (l *leftovers) isOtherRun(ctx context.Context, f earlierFile) bool {
 
 // hasOwnDir is false for a step whose outputs go to the destination itself, which may hold anything.
 func (l *leftovers) hasOwnDir(step string) bool {
-	return l.options.stepDir(l.job, step) != filepath.Clean(l.options.dir)
+	return l.options.stepDir(l.job, step) != filepath.Clean(l.options.Dir)
 }
 
 // remove deletes the chosen files, and the directories that this empties.
 func (l *leftovers) remove() error {
-	targetAt, destination := targetsOf(l.downloads), filepath.Clean(l.options.dir)
+	targetAt, destination := targetsOf(l.downloads), filepath.Clean(l.options.Dir)
 	for _, name := range l.toDelete {
 		if err := os.Remove(name); err != nil {
 			return err
@@ -231,12 +230,6 @@ func (l *leftovers) remove() error {
 		}
 	}
 	return nil
-}
-
-func (l *leftovers) report(a *cli.App) {
-	if len(l.toDelete) > 0 {
-		a.Note("deleted %d file(s) of earlier downloads, starting with %s", len(l.toDelete), cli.Clean(l.toDelete[0]))
-	}
 }
 
 // remember records downloads that are in place, or staged.
@@ -254,7 +247,7 @@ func (l *leftovers) findUnrecorded(ctx context.Context, staged []taskDownload) e
 		}
 	}
 	targetAt := targetsOf(l.downloads)
-	for _, s := range l.options.steps(l.job) {
+	for _, s := range l.options.Steps(l.job) {
 		l.inStepDir(ctx, s, targetAt)
 	}
 	return nil
@@ -267,7 +260,7 @@ func (l *leftovers) inTaskDir(ctx context.Context, d taskDownload) error {
 		l.differs[d.Step] = true
 	}
 	l.reuses[d.Step] = l.reuses[d.Step] || d.Reused
-	if repeated || d.to == filepath.Clean(l.options.dir) {
+	if repeated || d.to == filepath.Clean(l.options.Dir) {
 		return nil
 	}
 	extra, err := extraEntries(d.to, d.staged)
@@ -309,7 +302,7 @@ func (l *leftovers) inStepDir(ctx context.Context, s client.JobStep, targetAt fu
 // patternsSuffice reports whether a step's declared outputs tell its files from the user's at the top of the
 // destination. They do not if they match any name, nor where the user works: *.csv would match the sample sheet.
 func (l *leftovers) patternsSuffice(ctx context.Context, step string) bool {
-	destination, err := os.Stat(l.options.dir)
+	destination, err := os.Stat(l.options.Dir)
 	dir, dirErr := os.Getwd()
 	if err != nil || dirErr != nil || l.matchesAnyName(ctx, step) {
 		return false

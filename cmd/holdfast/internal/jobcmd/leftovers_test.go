@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"io"
 	"io/fs"
 	"net/http"
 	"os"
@@ -18,7 +17,6 @@ import (
 	"time"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/cli"
 )
 
 var taskTime = time.Unix(1e9, 0)
@@ -77,7 +75,7 @@ func (d destination) create(names string, at time.Time) {
 // downloaded creates files as a download of a job would. Without a step, the first directory names it.
 func (d destination) downloaded(job, step, names string, key ...string) {
 	d.create(names, taskTime.Add(d.later))
-	record := loadDownloadRecord(filepath.Join(d.cache, "holdfast", "downloads"), d.dir)
+	record := loadDownloadRecord(d.cache, d.dir)
 	for name := range strings.FieldsSeq(names) {
 		staged := d.t.TempDir()
 		check(d.t, os.MkdirAll(filepath.Dir(filepath.Join(staged, name)), 0o755))
@@ -91,46 +89,46 @@ func (d destination) downloaded(job, step, names string, key ...string) {
 
 func TestDownloadsAmongOtherFiles(t *testing.T) {
 	const mixed, notOurs = "--replace to delete such files", "move such files away"
-	replace, arrayOnly := filesOptions{replace: true}, filesOptions{step: "a"}
-	replaceArray, replaceSingle := filesOptions{step: "a", replace: true}, filesOptions{step: "r", replace: true}
+	replace, arrayOnly := Options{Replace: true}, Options{Step: "a"}
+	replaceArray, replaceSingle := Options{Step: "a", Replace: true}, Options{Step: "r", Replace: true}
 	for name, c := range map[string]struct {
 		unrecorded                      string // directories with this job's files, which the record lacks
 		earlier, part, own, otherStep   string // files from the downloads of two other jobs, of this one, and of another step
 		others, edited                  string // the user's files, and their edits
-		options                         filesOptions
+		options                         Options
 		expired, earlierKey             string
 		reused, anyOutput, inCurrentDir bool
 		sameFiles                       bool
 
-		fails, says, deleted string
+		fails, deleted string
 	}{
 		"a withdrawn sample":              {earlier: "1/x.html 2/x.html 3/x.html", options: arrayOnly, fails: mixed},
 		"the same, where one works":       {earlier: "1/x.html 3/x.html", options: arrayOnly, inCurrentDir: true, anyOutput: true, fails: mixed},
 		"the same, below its step":        {earlier: "a/1/x.html a/3/x.html", fails: mixed},
-		"the same, merged":                {earlier: "a/1/x.html a/3/x.html", options: filesOptions{merge: true}},
-		"the same, replaced":              {earlier: "a/1/x.html a/3/out/x", others: "a/3/notes.md", options: replace, deleted: "a/3/out/x", says: "deleted 1"},
+		"the same, merged":                {earlier: "a/1/x.html a/3/x.html", options: Options{Merge: true}},
+		"the same, replaced":              {earlier: "a/1/x.html a/3/out/x", others: "a/3/notes.md", options: replace, deleted: "a/3/out/x"},
 		"the same, edited":                {earlier: "a/1/x.html a/3/x.html", edited: "a/3/x.html", options: replace, fails: notOurs},
-		"a withdrawn file":                {earlier: "x.html out/y", options: filesOptions{step: "r"}, fails: mixed},
+		"a withdrawn file":                {earlier: "x.html out/y", options: Options{Step: "r"}, fails: mixed},
 		"a file from before a retry":      {own: "a/1/y.html", fails: mixed},
 		"a sample that a reuse withdrew":  {earlier: "a/1/x.html a/3/x.html", sameFiles: true, reused: true, fails: mixed},
 		"a renamed step":                  {earlier: "a/1/x.html old/x.html", fails: mixed},
-		"the same, deleted":               {earlier: "a/1/x.html old/x.html", others: "old/notes", options: replace, deleted: "old/x.html", says: "deleted 1"},
+		"the same, deleted":               {earlier: "a/1/x.html old/x.html", others: "old/notes", options: replace, deleted: "old/x.html"},
 		"a step of another job":           {earlier: "a/1/x.html", part: "qc/x.html", options: replace},
 		"a run with another key":          {earlier: "liver/x.html", earlierKey: "sample", options: arrayOnly, fails: mixed},
 		"another command with a key":      {earlier: "liver/bam", earlierKey: "sample", options: arrayOnly},
 		"another part":                    {earlier: "3/x.html", options: arrayOnly},
 		"another part, with its report":   {earlier: "a/3/x.html r/x.html"},
 		"one part is done again":          {earlier: "1/x.html 2/x.html", part: "3/x.html", options: arrayOnly},
-		"another part, replaced":          {earlier: "3/x.html", others: "2024/x.html", options: replaceArray, deleted: "3/x.html", says: "deleted 1"},
+		"another part, replaced":          {earlier: "3/x.html", others: "2024/x.html", options: replaceArray, deleted: "3/x.html"},
 		"another command's outputs":       {earlier: "1/bam 3/bam", options: replaceArray},
 		"another step's download":         {otherStep: "1/y.html 3/x.html", options: replaceArray},
 		"another task's, where one works": {earlier: "y.html", options: replaceSingle, inCurrentDir: true},
-		"the same, elsewhere":             {earlier: "out/y y.html", others: "notes.html out/notes", options: replaceSingle, deleted: "out/y y.html", says: "deleted 2"},
+		"the same, elsewhere":             {earlier: "out/y y.html", others: "notes.html out/notes", options: replaceSingle, deleted: "out/y y.html"},
 		"notes":                           {earlier: "a/1/x.html", others: "a/1/notes.md a/1/out/notes.md a/plots/p.html r/notes.html", options: replace},
-		"notes, with the output *":        {earlier: "1/old 1/x.html", others: "1/notes.md notes.md", options: replaceArray, anyOutput: true, deleted: "1/old", says: "deleted 1"},
+		"notes, with the output *":        {earlier: "1/old 1/x.html", others: "1/notes.md notes.md", options: replaceArray, anyOutput: true, deleted: "1/old"},
 		"the user's, beside a task's":     {others: "1/raw/reads", options: replaceArray},
 		"a step that has expired":         {expired: "t1 t2", fails: "all outputs of step a have expired"},
-		"the step beside it":              {expired: "t1 t2", options: filesOptions{step: "r"}},
+		"the step beside it":              {expired: "t1 t2", options: Options{Step: "r"}},
 		"one that was downloaded":         {expired: "t1 t2", own: "a/1/x.html r/x.html", fails: "all outputs of step a have expired"},
 		"one over another run":            {expired: "t1 t2", earlier: "a/1/x.html r/x.html", fails: mixed},
 		"one with replace":                {expired: "t1 t2", earlier: "a/1/x.html", options: replace, fails: "only copy"},
@@ -147,38 +145,35 @@ func TestDownloadsAmongOtherFiles(t *testing.T) {
 		cl := serveOnSocket(t, twoSteps(t, map[bool]string{true: "*", false: "log"}[c.anyOutput], strings.Fields(c.expired), c.reused))
 		t.Run(name, func(t *testing.T) {
 			d := destination{t, t.TempDir(), t.TempDir(), time.Hour}
-			c.options.dir = d.dir
+			c.options.Dir = d.dir
 			if c.sameFiles {
 				d.later = 0
 			}
 			if c.inCurrentDir {
 				t.Chdir(d.dir)
-				c.options.dir = "."
+				c.options.Dir = "."
 			}
 			for task := range strings.FieldsSeq(c.unrecorded) {
 				d.create(task+"/out/x "+task+"/x.html", taskTime)
 			}
-			d.downloaded("j7", c.options.step, c.earlier, strings.Fields(c.earlierKey)...)
-			d.downloaded("j8", c.options.step, c.part)
-			d.downloaded("j1", c.options.step, c.own)
+			d.downloaded("j7", c.options.Step, c.earlier, strings.Fields(c.earlierKey)...)
+			d.downloaded("j8", c.options.Step, c.part)
+			d.downloaded("j1", c.options.Step, c.own)
 			d.downloaded("j9", "other", c.otherStep)
 			d.create(c.others+" "+c.edited, taskTime.Add(2*time.Hour))
 			before := listFiles(t, d.dir)
-			var said strings.Builder
-			a := &cli.App{Out: io.Discard, Err: &said, Env: func(name string) (string, bool) {
-				value, set := map[string]string{"XDG_CACHE_HOME": d.cache}[name]
-				return value, set
-			}}
 			j := &client.Job{ID: "j1", FinishedAt: &taskTime, Steps: []client.JobStep{
 				{Name: "a", Array: true, HasOutputs: true, Tasks: client.JobCounts{Total: 2, Succeeded: 2}}, {Name: "r", HasOutputs: true, Tasks: client.JobCounts{Total: 1, Succeeded: 1}},
 			}}
-			got, err := jobFiles(t.Context(), a, cl, j, c.options)
-			saysEnough := strings.Contains(said.String(), c.says) && (said.Len() > 0) == (c.says != "")
-			if (err != nil) != (c.fails != "") || !strings.Contains(fmt.Sprint(err), c.fails) || !saysEnough {
-				t.Errorf("error %v, after %q", err, said.String())
+			got, err := runJob(t, cl, j, c.options, d.cache)
+			if (err != nil) != (c.fails != "") || !strings.Contains(fmt.Sprint(err), c.fails) || got.RecordErr != nil {
+				t.Errorf("error %v, with %+v", err, got)
+			}
+			if len(got.Deleted) != len(strings.Fields(c.deleted)) {
+				t.Errorf("it reports the deletion of %q", got.Deleted)
 			}
 			after := listFiles(t, d.dir)
-			if refused := c.fails == mixed || c.fails == notOurs; refused && !slices.Equal(before, after) || err == nil && got == 0 {
+			if refused := c.fails == mixed || c.fails == notOurs; refused && !slices.Equal(before, after) || err == nil && got.Files == 0 {
 				t.Errorf("%q became %q", before, after)
 			}
 			if deleted := slices.DeleteFunc(before, func(name string) bool { return slices.Contains(after, name) }); strings.Join(deleted, " ") != c.deleted {
@@ -194,7 +189,7 @@ func TestADownloadBehindALinkIsTheUsers(t *testing.T) {
 	moved := filepath.Join(t.TempDir(), "archive")
 	check(t, os.Rename(filepath.Join(d.dir, "2"), moved))
 	check(t, os.Symlink(moved, filepath.Join(d.dir, "2")))
-	record := loadDownloadRecord(filepath.Join(d.cache, "holdfast", "downloads"), d.dir)
+	record := loadDownloadRecord(d.cache, d.dir)
 	if inPlace, linked := record.isUnchanged(filepath.Join(d.dir, "1/x")), record.isUnchanged(filepath.Join(d.dir, "2/x")); !inPlace || linked {
 		t.Errorf("unchanged in place: %t; behind a link: %t", inPlace, linked)
 	}
@@ -206,7 +201,7 @@ func TestAnEditThatKeepsTheTimeIsSeen(t *testing.T) {
 	file := filepath.Join(d.dir, "1/x")
 	check(t, os.WriteFile(file, []byte("mine"), 0o644))
 	check(t, os.Chtimes(file, taskTime, taskTime))
-	if loadDownloadRecord(filepath.Join(d.cache, "holdfast", "downloads"), d.dir).isUnchanged(file) {
+	if loadDownloadRecord(d.cache, d.dir).isUnchanged(file) {
 		t.Error("--replace would delete it")
 	}
 }

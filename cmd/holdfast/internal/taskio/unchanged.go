@@ -18,8 +18,9 @@ import (
 func downloadOutputs(ctx context.Context, a *cli.App, cl *client.Client, archive client.Blob, spec *client.TaskSpec, dir string) (blob.Stats, error) {
 	meter := DownloadMeter(a, archive.Size)
 	defer meter.Clear()
-	meter.sent = a.Sent(spec.Inputs)
-	return meter.Download(ctx, cl, archive, client.GangOutputs(spec.Outputs, spec.Gang), dir)
+	sent := a.Sent(spec.Inputs)
+	extractor := Extractor{Progress: meter, BeforeMerge: func(staging *os.Root, dir string) error { return dropUnchanged(staging, dir, sent) }}
+	return extractor.Download(ctx, cl, archive, client.GangOutputs(spec.Outputs, spec.Gang), dir)
 }
 
 // dropUnchanged removes from a download what was sent from dir, if dir still has something there.
