@@ -204,7 +204,7 @@ var sharedGroups = [][]string{
 	{"gang"},
 	{"slurm/stepd"},
 	{
-		"backup", "clienttest", "cromwell", "deploy", "imagebuild", "jobfile", "sftpserver", "slurm/translate",
+		"backup", "clienttest", "cromwell", "deploy", "download", "imagebuild", "jobfile", "sftpserver", "slurm/translate",
 		"snakemake", "sshpool",
 	},
 }

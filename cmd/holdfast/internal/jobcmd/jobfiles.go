@@ -11,6 +11,7 @@ import (
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/download"
 )
 
 func JobFilesCmd(a *cli.App) *cobra.Command {
@@ -27,7 +28,7 @@ earlier run's outputs, the command stops and changes nothing. --replace deletes 
 rest, and --merge keeps it. Only unchanged files from an earlier download are ever deleted.`,
 		Example: "  holdfast job files j12 --to results\n  holdfast job files j13 --to results --replace",
 	}
-	var o Options
+	var o download.Options
 	c.Flags().StringVar(&o.Dir, "to", "", "`directory` to download into (default the job's ID)")
 	c.Flags().BoolVar(&o.Replace, "replace", false, "delete the unchanged files that earlier downloads of these steps have left")
 	c.Flags().BoolVar(&o.Merge, "merge", false, "keep an earlier run's outputs beside those that replace a part of them")
@@ -78,8 +79,8 @@ func nameGaps(ctx context.Context, cl *client.Client, j *client.Job, step string
 }
 
 // jobFiles downloads the outputs of succeeded tasks, and returns the number of files.
-func jobFiles(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job, o Options) (int64, error) {
-	plan, err := PlanJob(ctx, cl, j, o)
+func jobFiles(ctx context.Context, a *cli.App, cl *client.Client, j *client.Job, o download.Options) (int64, error) {
+	plan, err := download.PlanJob(ctx, cl, j, o)
 	if err != nil {
 		return 0, err
 	}

@@ -17,6 +17,7 @@ import (
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/download"
 )
 
 var stepFieldFlags = map[string]string{
@@ -216,7 +217,7 @@ func JobResults(ctx context.Context, a *cli.App, cl *client.Client, j *client.Jo
 		cut, err = err, nil
 	}
 	noteBuckets(a, j)
-	o := Options{Dir: j.ID, SkipBuckets: true}
+	o := download.Options{Dir: j.ID, SkipBuckets: true}
 	if err == nil && slices.ContainsFunc(o.Steps(j), func(s client.JobStep) bool { return s.Tasks.Succeeded > 0 }) {
 		if _, err = taskio.Persist(ctx, a, j.ID, func() (int64, error) { return jobFiles(ctx, a, cl, j, o) }); err != nil {
 			err = fmt.Errorf("%w\nTry: holdfast job files %s --to DIR", err, j.ID)

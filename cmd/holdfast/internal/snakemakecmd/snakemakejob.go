@@ -17,6 +17,7 @@ import (
 	"holdfast/cmd/holdfast/internal/clispec"
 	"holdfast/cmd/holdfast/internal/engine"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/download"
 	"holdfast/internal/snakemake"
 )
 
@@ -201,12 +202,12 @@ func fetchSnakemakeResults(ctx context.Context, a *cli.App, cl *client.Client, t
 	}
 	cl.ContinueUpload(results.Ticket)
 	return engine.Fetch(ctx, a, cl, t, t.Spec.Outputs, snakemakeStagingParent(results), func(root *os.Root) error {
-		if err := results.Deliver(root, succeeded, taskio.MoveEntry); err != nil || !succeeded || len(results.Extra) == 0 {
+		if err := results.Deliver(root, succeeded, download.MoveEntry); err != nil || !succeeded || len(results.Extra) == 0 {
 			return err
 		}
-		moves, err := taskio.PlanMerge(root, results.Root, t.Spec.Outputs)
+		moves, err := download.PlanMerge(root, results.Root, t.Spec.Outputs)
 		for i := 0; err == nil && i < len(moves); i++ {
-			err = taskio.MoveEntry(root, moves[i], results.Root)
+			err = download.MoveEntry(root, moves[i], results.Root)
 		}
 		return err
 	})
@@ -217,7 +218,7 @@ func fetchSnakemakeResults(ctx context.Context, a *cli.App, cl *client.Client, t
 func snakemakeStagingParent(results *snakemake.Results) string {
 	if len(results.Files) > 0 {
 		for dir := filepath.Dir(results.Files[0].Local); len(dir) > len(results.Root); dir = filepath.Dir(dir) {
-			if taskio.LinksToDir(dir) {
+			if download.LinksToDir(dir) {
 				return dir
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/download"
 	"holdfast/internal/units"
 )
 
@@ -106,7 +107,7 @@ func AwaitStop(ctx context.Context, a *cli.App, cl *client.Client, t *client.Tas
 func Download(ctx context.Context, a *cli.App, cl *client.Client, archive client.Blob, outputs []string, dir string) (blob.Stats, error) {
 	meter := DownloadMeter(a, archive.Size)
 	defer meter.Clear()
-	return Extractor{Progress: meter}.Download(ctx, cl, archive, outputs, dir)
+	return download.Extractor{Progress: meter}.Download(ctx, cl, archive, outputs, dir)
 }
 
 // Meter shows one progress bar for any number of downloads.

@@ -12,6 +12,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/download"
 )
 
 func IsSingleTask(j *client.Job) bool { return len(j.Steps) == 1 && j.Steps[0].Task != "" }
@@ -55,7 +56,7 @@ func CheckOutputPlaces(outputs []string) error {
 		parts, name := strings.Split(output, "/"), ""
 		for i := 0; i < len(parts)-1 && blob.ValidName(parts[i]) && !blob.IsPattern(parts[i]); i++ {
 			name = filepath.Join(name, parts[i])
-			if info, err := os.Lstat(name); err == nil && !info.IsDir() && !LinksToDir(name) {
+			if info, err := os.Lstat(name); err == nil && !info.IsDir() && !download.LinksToDir(name) {
 				return cli.Exit(cli.ExitUsage, fmt.Errorf("--output %q: %q is here already and is no directory: move it away", output, name))
 			}
 		}

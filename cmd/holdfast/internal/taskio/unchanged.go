@@ -12,6 +12,7 @@ import (
 	"holdfast/client"
 	"holdfast/client/blob"
 	"holdfast/cmd/holdfast/internal/cli"
+	"holdfast/internal/download"
 )
 
 // downloadOutputs is Download, but a file that the task left unchanged does not replace the one that it came from.
@@ -19,7 +20,7 @@ func downloadOutputs(ctx context.Context, a *cli.App, cl *client.Client, archive
 	meter := DownloadMeter(a, archive.Size)
 	defer meter.Clear()
 	sent := a.Sent(spec.Inputs)
-	extractor := Extractor{Progress: meter, BeforeMerge: func(staging *os.Root, dir string) error { return dropUnchanged(staging, dir, sent) }}
+	extractor := download.Extractor{Progress: meter, BeforeMerge: func(staging *os.Root, dir string) error { return dropUnchanged(staging, dir, sent) }}
 	return extractor.Download(ctx, cl, archive, client.GangOutputs(spec.Outputs, spec.Gang), dir)
 }
 

@@ -1,4 +1,4 @@
-package taskio
+package download
 
 import (
 	"context"

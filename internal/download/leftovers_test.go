@@ -1,4 +1,4 @@
-package jobcmd
+package download
 
 import (
 	"archive/tar"

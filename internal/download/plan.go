@@ -1,4 +1,4 @@
-package jobcmd
+package download
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"strconv"
 
 	"holdfast/client"
-	"holdfast/cmd/holdfast/internal/taskio"
 )
 
 // Options say which outputs of a job are downloaded, and where to.
@@ -106,7 +105,7 @@ type Result struct {
 // if any are gone or have expired, but downloads the rest. The result is valid despite an error.
 func (p *Plan) Run(ctx context.Context, progress io.Writer, cache string) (Result, error) {
 	dir := p.options.Dir
-	fetcher := &downloader{client: p.client, extractor: taskio.Extractor{Progress: progress}, gone: map[string]error{}}
+	fetcher := &downloader{client: p.client, extractor: Extractor{Progress: progress}, gone: map[string]error{}}
 	record := loadDownloadRecord(cache, dir)
 	left := newLeftovers(p.client, p.job, p.options, p.downloads, record)
 	err := placeDownloads(ctx, dir, p.downloads, left, fetcher.fetch)
@@ -219,7 +218,7 @@ func placeDownloads(ctx context.Context, dir string, downloads []taskDownload, l
 	}
 	left.remember(again)
 	for _, d := range again {
-		if err := taskio.Merge(d.staged, d.to); err != nil {
+		if err := Merge(d.staged, d.to); err != nil {
 			return fmt.Errorf("move the outputs of task %s into %s: %w", d.ID, d.to, err)
 		}
 	}

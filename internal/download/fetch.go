@@ -1,4 +1,4 @@
-package jobcmd
+package download
 
 import (
 	"bytes"
@@ -13,7 +13,6 @@ import (
 
 	"holdfast/client"
 	"holdfast/client/blob"
-	"holdfast/cmd/holdfast/internal/taskio"
 )
 
 // parallelDownloads hides round trips. It is half of what a node allows one principal.
@@ -25,7 +24,7 @@ type fetchFunc func(context.Context, []taskDownload) ([]taskDownload, error)
 // downloader fetches a job's outputs, the small ones many at a time.
 type downloader struct {
 	client    *client.Client
-	extractor taskio.Extractor
+	extractor Extractor
 	files     atomic.Int64
 	singly    atomic.Bool // a request for many has failed
 	// gone says, by task ID, why outputs no longer exist, as when an object in a bucket has been changed.
