@@ -3,6 +3,10 @@
 // A directory must never pass for a whole result when it is not. So a download names the tasks that it
 // lacks, fails if outputs have expired, and refuses to leave the files of another run among its own.
 //
+// Which tasks are copied, and how the others are named (gaps.go), is the same for the command line and
+// for the MCP server, which copies into a workspace. They recognize another run differently. The server
+// marks each item's directory, and refuses any other sweep; a local directory may hold the parts of an array.
+//
 // A Plan downloads to the local file system. It knows earlier runs from a record in the user's cache
 // (record.go, leftovers.go), and stages each archive before it replaces anything (extract.go).
 //

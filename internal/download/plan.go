@@ -24,12 +24,21 @@ type Options struct {
 	SkipBuckets bool
 }
 
-// WhyIncomplete returns "" if what is wanted of a job has succeeded. A step without outputs counts too, as it may check the others.
-func (o Options) WhyIncomplete(j *client.Job) string {
-	missing, unfinished, unlisted := 0, false, ""
+// CountGaps returns how many elements of the selected steps have not succeeded.
+func (o Options) CountGaps(j *client.Job) (missing int) {
 	for _, s := range j.Steps {
 		if o.Step == "" || o.Step == s.Name {
 			missing += s.Tasks.Total - s.Tasks.Succeeded
+		}
+	}
+	return missing
+}
+
+// WhyIncomplete returns "" if what is wanted of a job has succeeded. A step without outputs counts too, as it may check the others.
+func (o Options) WhyIncomplete(j *client.Job) string {
+	missing, unfinished, unlisted := o.CountGaps(j), false, ""
+	for _, s := range j.Steps {
+		if o.Step == "" || o.Step == s.Name {
 			unfinished = unfinished || s.Tasks.Finished() < s.Tasks.Total
 			if s.Tasks.SizeUnknown {
 				unlisted = s.Name
@@ -151,8 +160,8 @@ func listDownloads(ctx context.Context, cl *client.Client, j *client.Job, o Opti
 		switch s := steps[t.Step]; {
 		case err != nil:
 			return nil, nil, err
-		case t.State != "succeeded" || s.TemporaryOutputs && s.Name != o.Step || o.leavesInBucket(s):
-		case t.Outputs == nil || len(s.Key) > 0 && t.Dir == "":
+		case OutcomeOf(t) == Missing || s.TemporaryOutputs && s.Name != o.Step || o.leavesInBucket(s):
+		case OutcomeOf(t) == Expired || len(s.Key) > 0 && t.Dir == "":
 			without = append(without, t)
 		case t.Dir != "" && !isFileName(t.Dir):
 			return nil, nil, fmt.Errorf("the key of task %s cannot name a directory here: use holdfast files %[1]s", t.ID)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -51,31 +50,26 @@ rest, and --merge keeps it. Only unchanged files from an earlier download are ev
 			return err
 		}
 		if why := o.WhyIncomplete(j); why != "" {
-			return fmt.Errorf("%s is incomplete: %s%s", o.Dir, why, nameGaps(ctx, cl, j, o.Step))
+			return fmt.Errorf("%s is incomplete: %s%s", o.Dir, why, nameGaps(ctx, cl, j, o))
 		}
 		return nil
 	})
 }
 
 // nameGaps returns a sentence with the first tasks that have not succeeded, or "" if none can be listed.
-func nameGaps(ctx context.Context, cl *client.Client, j *client.Job, step string) string {
-	const maxNamed = 10
-	var gaps []string
-	filter := client.JobTaskFilter{Step: step, States: []string{"queued", "running", "failed", "cancelled", "expired"}}
+func nameGaps(ctx context.Context, cl *client.Client, j *client.Job, o download.Options) string {
+	var gaps []download.Gap
+	filter := client.JobTaskFilter{Step: o.Step, States: []string{"queued", "running", "failed", "cancelled", "expired"}}
 	for t, err := range cl.FindJobTasks(ctx, j.ID, filter) {
-		if err != nil { // the error has their number
+		if err != nil || len(gaps) == download.MaxNamedGaps { // the rest are counted
 			break
 		}
-		if len(gaps) == maxNamed {
-			gaps = append(gaps, "and others")
-			break
-		}
-		gaps = append(gaps, fmt.Sprintf("%s (%s)", taskLabel(t), t.State))
+		gaps = append(gaps, download.Gap{Name: taskLabel(t), State: t.State})
 	}
 	if len(gaps) == 0 {
 		return ""
 	}
-	return ". It lacks " + strings.Join(gaps, ", ")
+	return ". It lacks " + download.NameGaps(gaps, o.CountGaps(j))
 }
 
 // jobFiles downloads the outputs of succeeded tasks, and returns the number of files.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"holdfast/client"
+	"holdfast/internal/download"
 )
 
 // This file finds the results of a sweep's items, in the sweep itself and in its retries.
@@ -16,18 +17,22 @@ type itemResult struct {
 	index            int64
 	directory        string
 	sweep, id, state string
+	outcome          download.Outcome
 	outputs          *client.Blob
 }
 
 func newItemResult(t client.JobTask, sweep string) itemResult {
 	index := indexOf(t)
-	return itemResult{index: index, directory: itemDirectory(index, cmp.Or(t.Line, t.Key)), sweep: sweep, id: t.ID, state: t.State, outputs: t.Outputs}
+	return itemResult{
+		index: index, directory: itemDirectory(index, cmp.Or(t.Line, t.Key)), sweep: sweep, id: t.ID, state: t.State,
+		outcome: download.OutcomeOf(t), outputs: t.Outputs,
+	}
 }
 
 // sweepResults is what a gather has to copy.
 type sweepResults struct {
-	items []itemResult // the successes, by index
-	gaps  []itemResult // the other items
+	items []itemResult   // the successes, by index
+	gaps  []download.Gap // the other items
 	// family has the first sweep, and all that retry it or one another.
 	family      []string
 	directories map[string]bool // of the family's items
@@ -77,7 +82,7 @@ func (c *call) findResults(ctx context.Context, j *client.Job) (sweepResults, er
 			switch {
 			case sweep == j.ID:
 				own[index] = item
-			case t.State == "succeeded" && t.Outputs != nil:
+			case item.outcome == download.Stored:
 				others[index] = item
 			case t.State == "queued" || t.State == "running":
 				r.retrying = sweep
@@ -92,26 +97,22 @@ func (c *call) findResults(ctx context.Context, j *client.Job) (sweepResults, er
 	for position := range step.Size() { // an item may never have got a task
 		index := step.Index(position)
 		item := own[index]
-		if other, ok := others[index]; ok && item.state != "succeeded" {
+		if other, ok := others[index]; ok && item.outcome == download.Missing {
 			item = other
 		}
 		if item.id == "" {
 			item.directory = fmt.Sprintf("%04d", index)
 		}
-		if item.state == "succeeded" {
-			r.items = append(r.items, item)
+		if item.outcome == download.Missing {
+			r.gaps = append(r.gaps, download.Gap{Name: item.directory, State: item.state})
 		} else {
-			r.gaps = append(r.gaps, item)
+			r.items = append(r.items, item)
 		}
 	}
 	return r, nil
 }
 
 func (r sweepResults) describeGaps(j *client.Job) string {
-	names := make([]string, len(r.gaps))
-	for i, item := range r.gaps {
-		names[i] = fmt.Sprintf("%s (%s)", item.directory, cmp.Or(item.state, "not started"))
-	}
 	advice := fmt.Sprintf("To run them again, call submit_task with retry_of %s, and copy that sweep into the same directory.", j.ID)
 	switch {
 	case !j.Terminal():
@@ -119,5 +120,5 @@ func (r sweepResults) describeGaps(j *client.Job) string {
 	case r.retrying != "":
 		advice = fmt.Sprintf("Wait for their retry %s with get_task, and repeat this call without a cursor.", r.retrying)
 	}
-	return fmt.Sprintf("%d of %d items did not succeed, and are missing: %s. %s", len(r.gaps), j.Tasks.Total, nameSome(names), advice)
+	return fmt.Sprintf("%d of %d items did not succeed, and are missing: %s. %s", len(r.gaps), j.Tasks.Total, download.NameGaps(r.gaps, len(r.gaps)), advice)
 }
