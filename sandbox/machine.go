@@ -326,9 +326,9 @@ func (r *Runtime) Check() error { return r.check() }
 // is allowed.
 func (r *Runtime) Weaker() []string { return slices.Clone(r.weaker) }
 
-// CanOpenProc reports whether Devices.WritableProc has an effect. That takes CAP_SYS_RESOURCE on
-// the machine itself: without it, nothing could keep a task from lowering its oom_score_adj.
-func (r *Runtime) CanOpenProc() bool {
+// CanPinOOMScore reports whether a task with Devices.WritableProc can be kept from lowering its
+// oom_score_adj. That takes CAP_SYS_RESOURCE on the machine itself.
+func (r *Runtime) CanPinOOMScore() bool {
 	outermost := slices.Equal(r.host.ids, [][2]int{{0, math.MaxUint32}})
 	return outermost && r.host.caps&(1<<unix.CAP_SYS_RESOURCE) != 0
 }

@@ -18,7 +18,7 @@ import (
 // The isolation layers that such a sandbox lacks besides Landlock, as Result.Weaker names them.
 const (
 	layerMountFilter = "mount_filter" // the refusal of namespaces, mounts and FUSE
-	layerOOMScore    = "oom_score"    // only without Runtime.CanOpenProc
+	layerOOMScore    = "oom_score"    // see Devices.WritableProc
 )
 
 var fuseNode = DeviceNode{Path: "/dev/fuse", Major: 10, Minor: 229}
@@ -44,11 +44,11 @@ func nestedNamespaces(memoryBytes int64) int {
 // missingLayers is Result.Weaker.
 func (s *Sandbox) missingLayers() []string {
 	names := s.rt.Weaker()
-	if !s.containers {
-		return names
+	if s.containers {
+		names = append(names, protocol.AbilityLandlock, layerMountFilter)
 	}
-	names = append(names, protocol.AbilityLandlock, layerMountFilter)
-	if !s.rt.CanOpenProc() {
+	writableProc := s.containers || s.devices != nil && s.devices.WritableProc
+	if writableProc && !s.rt.CanPinOOMScore() {
 		names = append(names, layerOOMScore)
 	}
 	slices.Sort(names)

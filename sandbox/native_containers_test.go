@@ -151,7 +151,7 @@ func TestContainersKeepTheOOMScoreOrSaySo(t *testing.T) {
 	suite.Mark(t, suite.CgroupV2)
 	r := containerRuntime(t)
 	o := runSpec(t, r, shell("echo 899 >/proc/self/oom_score_adj"))
-	if lowered := o.ExitCode == 0; lowered == r.CanOpenProc() || lowered != slices.Contains(o.Weaker, layerOOMScore) {
+	if lowered := o.ExitCode == 0; lowered == r.CanPinOOMScore() || lowered != slices.Contains(o.Weaker, layerOOMScore) {
 		t.Error(o)
 	}
 }

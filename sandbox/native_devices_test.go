@@ -102,20 +102,28 @@ func TestDeviceClaimsLastAsLongAsAProcess(t *testing.T) {
 	}
 }
 
-func TestWritableProcForDevicesKeepsTheOOMScore(t *testing.T) {
+func TestWritableProcForDevicesKeepsTheOOMScoreOrSaysSo(t *testing.T) {
 	suite.Mark(t, suite.CgroupV2)
 	r := deviceRuntime(t, 0)
 	const script = `(echo named >/proc/self/comm) 2>/dev/null && echo named
-		(echo 0 >/proc/self/oom_score_adj) 2>/dev/null; (echo 0 >/proc/$$/oom_score_adj) 2>/dev/null; cat /proc/self/oom_score_adj`
-	want := layout.OOMScore + "\n"
-	if r.CanOpenProc() {
-		want = "named\n" + want
+		(echo 999 >/proc/self/oom_score_adj) 2>/dev/null; (echo 999 >/proc/$$/oom_score_adj) 2>/dev/null; cat /proc/self/oom_score_adj`
+	check := func(spec Spec, want string, lacksLayer bool) {
+		t.Helper()
+		o := runSpec(t, r, spec)
+		wantOutput(t, o, want+"\n")
+		if slices.Contains(o.Weaker, layerOOMScore) != lacksLayer {
+			t.Errorf("with the output %q, the result names the missing layers %q", want, o.Weaker)
+		}
 	}
 	for _, spec := range []Spec{withZeros(shell(script)), withZeros(writable(t, shell(script), "/bin/cat"))} {
 		spec.Devices.WritableProc = true
-		wantOutput(t, runSpec(t, r, spec), want)
+		if r.CanPinOOMScore() {
+			check(spec, "named\n"+layout.OOMScore, false)
+		} else {
+			check(spec, "named\n999", true)
+		}
 	}
-	wantOutput(t, runSpec(t, r, withZeros(shell(script))), layout.OOMScore+"\n")
+	check(withZeros(shell(script)), layout.OOMScore, false)
 }
 
 func TestDevicesStayInTheirDirectories(t *testing.T) {

@@ -34,7 +34,7 @@ func TestGPUSandboxCanLockItsMemory(t *testing.T) {
 	spec := shell("ulimit -l")
 	spec.Limits.MemoryBytes = 256 << 20
 	want := uint64(spec.Limits.MemoryBytes)
-	if !r.CanOpenProc() {
+	if !r.CanPinOOMScore() {
 		want = min(want, linux.HardLimit(unix.RLIMIT_MEMLOCK))
 	}
 	wantOutput(t, runSpec(t, r, withGPU(spec)), fmt.Sprintln(want>>10))

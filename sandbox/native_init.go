@@ -144,7 +144,7 @@ func (c *initProcess) open(ctx context.Context, name string, spec Spec) error {
 		return err
 	}
 	req.DeviceTrees = len(trees)
-	req.WritableProc = spec.Devices != nil && spec.Devices.WritableProc && c.rt.CanOpenProc()
+	req.WritableProc = spec.Devices != nil && spec.Devices.WritableProc
 	if spec.Devices != nil && spec.Devices.GPU {
 		req.GPU = true
 		req.LockedBytes = min(uint64(lim.MemoryBytes), linux.HardLimit(unix.RLIMIT_MEMLOCK))
@@ -186,10 +186,10 @@ func (c *initProcess) open(ctx context.Context, name string, spec Spec) error {
 	if pidfd >= 0 {
 		c.pidfd = os.NewFile(uintptr(pidfd), "init")
 	}
-	if err == nil && req.GPU && c.rt.CanOpenProc() {
+	if err == nil && req.GPU && c.rt.CanPinOOMScore() {
 		err = c.raiseLockedMemory(uint64(lim.MemoryBytes))
 	}
-	if err == nil && req.WritableProc {
+	if err == nil && req.WritableProc && c.rt.CanPinOOMScore() {
 		err = c.pinOOMScore()
 	}
 	if err == nil {

@@ -36,7 +36,7 @@ func (s *Sandbox) Usage() (u Usage) {
 // Caveats implements Meter.
 func (s *Sandbox) Caveats() (weaker, notEnforced []string) {
 	s.withGroup(func() { notEnforced = s.group.NotEnforced() })
-	return s.rt.Weaker(), notEnforced
+	return s.missingLayers(), notEnforced
 }
 
 // ReachedLimit implements LimitWatcher.

@@ -21,8 +21,8 @@ type Devices struct {
 	Files []DeviceFile
 	// Claims are lines of text that Runtime.DeviceClaims returns until the sandbox's last process is gone.
 	Claims []string
-	// WritableProc lets processes write to their own files in /proc, where Runtime.CanOpenProc.
-	// CUDA names its threads that way, and fails if it cannot.
+	// WritableProc lets processes write to their own files in /proc. CUDA names its threads that way, and
+	// fails if it cannot. Without Runtime.CanPinOOMScore, that gives up a layer, which Result.Weaker names.
 	WritableProc bool
 	// GPU gives the sandbox what GPU libraries expect: the host's CPUs and NUMA nodes in /sys and
 	// /proc/cpuinfo, the calls for a memory policy, and leave to lock all of its memory.

@@ -35,7 +35,7 @@ type Result struct {
 	Reason   EndReason //
 	Message  string    // for people; empty when there is nothing to add
 	Usage    Usage
-	Weaker   []string // the isolation layers that the sandbox did without: see Config.AllowMissing and Spec.Containers
+	Weaker   []string // the isolation layers that the sandbox did without: see Config.AllowMissing, Spec.Containers and Devices.WritableProc
 	// NotEnforced names the limits that were asked for and that this machine's
 	// kernel cannot enforce, for example cpu_time.
 	NotEnforced []string

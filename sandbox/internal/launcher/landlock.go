@@ -90,7 +90,7 @@ func (s *script) landlock(abi int, req *protocol.SandboxRequest) {
 	// Not /proc: what a process may write about itself there it can do without, and
 	// oom_score_adj it must not, or it lives on while the machine's own processes are
 	// killed for memory. Paths like /dev/stdout only lead through it.
-	if req.WritableProc { // the node pins oom_score_adj instead
+	if req.WritableProc { // the node pins oom_score_adj instead, or reports that it cannot
 		s.landlockAllow("/proc", file)
 	}
 	for _, m := range req.Mounts {

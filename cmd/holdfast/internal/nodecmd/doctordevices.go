@@ -157,7 +157,4 @@ func showDeviceReport(a *cli.App, report node.DeviceReport) {
 	if slices.ContainsFunc(report.Units, func(t node.DeviceTrial) bool { return t.Outcome == node.DeviceFailed && len(t.Lacking) > 0 }) {
 		a.Note("to give a unit more of /dev or /sys, or more libraries, add them to its CDI spec")
 	}
-	if report.ClosedProc {
-		a.Note("this process lacks CAP_SYS_RESOURCE, so /proc stays read-only for tasks with a GPU, and CUDA would fail to start")
-	}
 }

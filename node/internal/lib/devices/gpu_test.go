@@ -47,11 +47,23 @@ func TestGPUIsKnownByItsDriver(t *testing.T) {
 	}
 }
 
-func TestNodeSaysThatCUDACannotStart(t *testing.T) {
-	m := newMachine(t).addServer()
-	m.closedProc = true
-	m.want(m.pool("mi100=ROOT/dev/dri/renderD128"), "mi100=1")
-	m.want(m.pool("a100=ROOT/dev/nvidia0"), "a100=1", "CAP_SYS_RESOURCE")
+func TestOnlyCUDAGetsAWritableProcAtTheCostOfALayer(t *testing.T) {
+	for _, c := range []struct {
+		offer           string
+		cannotPin, want bool
+	}{
+		{"card=ROOT/dev/nvidia0", true, true}, {"card=ROOT/dev/nvidia0", false, true},
+		{"card=ROOT/dev/dri/renderD128", true, false}, {"card=ROOT/dev/dri/renderD128", false, true},
+		{"card=ROOT/dev/other", false, false},
+	} {
+		m := newMachine(t, "dev/other").addServer()
+		m.cannotPin = c.cannotPin
+		p := m.pool(c.offer)
+		m.want(p, "card=1")
+		if g, _ := m.take(p, "card=1"); g.Devices.WritableProc != c.want {
+			t.Errorf("%+v: got %v", c, g.Devices.WritableProc)
+		}
+	}
 }
 
 func TestNodeSaysHowToMakeNVIDIAsNodes(t *testing.T) {

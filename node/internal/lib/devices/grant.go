@@ -17,7 +17,7 @@ type Grant struct {
 	libraries []library
 }
 
-func newGrant(root string, units []*unit) *Grant {
+func newGrant(root string, units []*unit, canPinOOMScore bool) *Grant {
 	g := &Grant{Devices: new(sandbox.Devices)}
 	for _, u := range units {
 		g.Names = append(g.Names, u.name)
@@ -29,7 +29,8 @@ func newGrant(root string, units []*unit) *Grant {
 		g.driver.libraryDirs = appendNew(g.driver.libraryDirs, u.driver.libraryDirs)
 		g.driver.env = appendNew(g.driver.env, u.driver.env)
 	}
-	g.Devices.WritableProc = g.Devices.GPU
+	// Where it costs an isolation layer, only CUDA gets it, which cannot start without.
+	g.Devices.WritableProc = g.Devices.GPU && canPinOOMScore || slices.ContainsFunc(units, (*unit).isNVIDIA)
 	g.libraries = librariesOf(g.driver.files)
 	g.Devices.Files = slices.Concat(g.driver.files, ldconfigFiles(g.libraries), kernelFiles(root, g.Devices))
 	return g

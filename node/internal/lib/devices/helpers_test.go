@@ -21,11 +21,11 @@ type machine struct {
 	root   string
 	minors uint32
 
-	now        time.Time
-	claims     []string
-	closedProc bool
-	changes    int
-	outcomes   *outcome.Tracker
+	now       time.Time
+	claims    []string
+	cannotPin bool
+	changes   int
+	outcomes  *outcome.Tracker
 }
 
 func newMachine(t *testing.T, nodes ...string) *machine {
@@ -79,7 +79,7 @@ func (m *machine) pool(offers ...string) *Pool {
 	}
 	p, err := NewPool(config, Node{
 		Claims: func() ([]string, error) { return m.claims, nil }, Changed: func() { m.changes++ },
-		CanOpenProc: !m.closedProc, Outcomes: m.outcomes, Log: hclog.NewNullLogger(), Now: func() time.Time { return m.now },
+		CanPinOOMScore: !m.cannotPin, Outcomes: m.outcomes, Log: hclog.NewNullLogger(), Now: func() time.Time { return m.now },
 	})
 	m.must(err)
 	return p

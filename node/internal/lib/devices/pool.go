@@ -31,12 +31,6 @@ var Offering = outcome.Define(outcome.Activity{
 	Next:    "Run 'holdfast doctor devices' there. A device is offered again as soon as it is back; to give one up, take it out of the configuration and run 'holdfast reload'.",
 })
 
-var startingCUDA = outcome.Define(outcome.Activity{
-	Code:    "cuda_cannot_start",
-	Summary: "CUDA cannot start in the sandboxes of {nodes}: it fails with error 304.",
-	Next:    "Run the node as the machine's own root with CAP_SYS_RESOURCE. In a container, add that capability.",
-})
-
 var findingUVM = outcome.Define(outcome.Activity{
 	Code:    "nvidia_uvm_missing",
 	Summary: "CUDA cannot start in the sandboxes of {nodes}: their GPUs come without " + uvmPath + ".",
@@ -47,8 +41,8 @@ var findingUVM = outcome.Define(outcome.Activity{
 type Node struct {
 	// Claims is sandbox.Runtime.DeviceClaims.
 	Claims func() ([]string, error)
-	// CanOpenProc is that of the sandbox.Runtime.
-	CanOpenProc bool
+	// CanPinOOMScore is that of the sandbox.Runtime.
+	CanPinOOMScore bool
 	// Changed is called when Pool.Abilities has changed. It must not block.
 	Changed  func()
 	Outcomes *outcome.Tracker
@@ -219,13 +213,6 @@ func (p *Pool) nameModels(inv *inventory) {
 }
 
 func (p *Pool) checkCUDA(units []*unit) {
-	var err error
-	hasNVIDIA := slices.ContainsFunc(units, (*unit).isNVIDIA)
-	if hasNVIDIA && !p.node.CanOpenProc {
-		err = errors.New("the node lacks CAP_SYS_RESOURCE, so its tasks cannot name their threads")
-	}
-	p.node.Outcomes.Report(startingCUDA, "", err)
-
 	var missing error
 	if at := slices.IndexFunc(units, (*unit).lacksUVM); at >= 0 {
 		missing = errors.New(units[at].name + " lacks " + uvmPath)
@@ -294,7 +281,7 @@ func (p *Pool) Take(holder any, wanted fsm.Devices, advice fsm.UnitAdvice) (g *G
 		if err != nil {
 			return nil, nil, err
 		}
-		p.leases[holder] = &lease{grant: newGrant(p.config.root, units)}
+		p.leases[holder] = &lease{grant: newGrant(p.config.root, units, p.node.CanPinOOMScore)}
 	}
 	if err := p.leases[holder].grant.check(advice); err != nil {
 		return nil, nil, err

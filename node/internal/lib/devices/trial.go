@@ -61,7 +61,7 @@ func Try(ctx context.Context, rt *sandbox.Runtime, config Config, spec sandbox.S
 }
 
 func (inv *inventory) try(ctx context.Context, rt *sandbox.Runtime, u *unit, spec sandbox.Spec) (Trial, error) {
-	grant := newGrant(inv.host.root, []*unit{u})
+	grant := newGrant(inv.host.root, []*unit{u}, rt.CanPinOOMScore())
 	spec.ID = fmt.Sprint("device-", slices.Index(inv.units, u))
 	spec.Devices = grant.Devices
 	spec.Env = grant.Environ(spec.Env)

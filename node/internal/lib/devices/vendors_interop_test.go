@@ -47,8 +47,8 @@ type gpuServer struct {
 	runtime *sandbox.Runtime
 }
 
-// onGPUServer runs the test again in a mount namespace, through a wrapper if there is one.
-func onGPUServer(t *testing.T, wrapper []string, test func(*gpuServer)) {
+// onGPUServer runs the test again in a mount namespace.
+func onGPUServer(t *testing.T, test func(*gpuServer)) {
 	if tools := os.Getenv(toolsVariable); tools != "" {
 		test(newGPUServer(t, tools))
 		return
@@ -61,7 +61,7 @@ func onGPUServer(t *testing.T, wrapper []string, test func(*gpuServer)) {
 	for _, command := range [][]string{
 		{"gcc", "-Wall", "-Itestdata", "-shared", "-fPIC", "-o", tools + "/standin.so", "testdata/standin.c"},
 		{"gcc", "-Wall", "-o", tools + "/start", "testdata/start.c"},
-		append(wrapper, "env", toolsVariable+"="+tools, "unshare", "--mount", "--propagation=private", self, "-test.v", "-test.run=^"+t.Name()+"$"),
+		{"env", toolsVariable + "=" + tools, "unshare", "--mount", "--propagation=private", self, "-test.v", "-test.run=^" + t.Name() + "$"},
 	} {
 		output, err := exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput()
 		t.Logf("%s\n%s", command, output)
@@ -156,23 +156,19 @@ func (s *gpuServer) checkROCm(library string, dirs ...string) {
 }
 
 func TestInteropROCmOfDebian(t *testing.T) {
-	onGPUServer(t, nil, func(s *gpuServer) { s.checkROCm("libhsa-runtime64.so.1") })
+	onGPUServer(t, func(s *gpuServer) { s.checkROCm("libhsa-runtime64.so.1") })
 }
 
 func TestInteropROCm6(t *testing.T) {
 	library := condaFile(t, "lib/libhsa-runtime64.so.1")
-	onGPUServer(t, nil, func(s *gpuServer) { s.checkROCm(library, filepath.Dir(library)) })
+	onGPUServer(t, func(s *gpuServer) { s.checkROCm(library, filepath.Dir(library)) })
 }
 
 const libcuda = "cuda-compat/libcuda.so.*.*"
 
 func TestInteropCUDA(t *testing.T) {
 	library := condaFile(t, libcuda)
-	var wrapper []string
-	if has, _ := unix.PrctlRetInt(unix.PR_CAPBSET_READ, unix.CAP_SYS_RESOURCE, 0, 0, 0); has != 1 {
-		wrapper = []string{"../../../../.ci/vm", "../../../../.ci/gpu/warm"} // see Runtime.CanOpenProc
-	}
-	onGPUServer(t, wrapper, func(s *gpuServer) {
+	onGPUServer(t, func(s *gpuServer) {
 		start := "STANDIN_VERSION=" + strings.TrimPrefix(filepath.Base(library), "libcuda.so.") + " start "
 		onHost := s.outside(start + library)
 		if !strings.Contains(onHost, "request 2a 214") {
@@ -180,7 +176,6 @@ func TestInteropCUDA(t *testing.T) {
 		}
 		s.wantOutput(s.inside("a100=/dev/nvidia*", "a100=2", start+library, filepath.Dir(library)), onHost)
 		s.wantOutput(s.inside(s.offerByCDI(library), "gpu=2", start+"libcuda.so.1"), onHost)
-		s.wantOutput(s.inside("gpu=/dev/nvidia*", "gpu=1", "ulimit -l"), "1048576\n")
 	})
 }
 
@@ -195,7 +190,7 @@ func (s *gpuServer) offerByCDI(library string) string {
 func TestInteropLdconfigListsTheDriver(t *testing.T) {
 	const script = `ldconfig -p | grep -q libc.so.6 && ls "$(dirname "$(ldconfig -p | sed -n '$s/.*libcuda.so.* => //p')")"/libcuda.so $TRITON_LIBCUDA_PATH/libcuda.so.1`
 	library := condaFile(t, libcuda)
-	onGPUServer(t, nil, func(s *gpuServer) {
+	onGPUServer(t, func(s *gpuServer) {
 		s.wantOutput(s.inside(s.offerByCDI(library), "gpu=1", script), "/dev/.driver/usr/lib/libcuda.so\n/dev/.driver/usr/lib/libcuda.so.1\n")
 	})
 }
@@ -207,7 +202,7 @@ func TestInteropGPUsBehindASwitch(t *testing.T) {
 		cat /sys/devices/system/node/node$(cat numa_node)/cpumap
 		while [ -e class ]; do pwd; cat class vendor device subsystem_vendor subsystem_device max_link_speed max_link_width numa_node; cd ..; done
 	done`
-	onGPUServer(t, nil, func(s *gpuServer) {
+	onGPUServer(t, func(s *gpuServer) {
 		s.wantOutput(s.inside("gpu=/dev/nvidia*", "gpu=1", script), s.outside(script))
 		s.wantOutput(s.inside("gpu=/dev/nvidia*", "gpu=1", `echo /dev/nvidia?; find /sys/devices -name config | sed 's/.*0000://'`), "/dev/nvidia0\n03:00.0/config\n")
 	})

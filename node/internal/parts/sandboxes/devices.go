@@ -34,8 +34,6 @@ type DeviceProgram struct {
 // DeviceReport is what ExamineDevices found.
 type DeviceReport struct {
 	Units []DeviceTrial `json:"units"`
-	// ClosedProc means that tasks cannot name their threads here, as CUDA does.
-	ClosedProc bool `json:"closed_proc,omitempty"`
 }
 
 // DeviceTrial is what happened with one unit. For DeviceNotOffered, Unit may also be a line of the
@@ -83,7 +81,6 @@ func ExamineDevices(ctx context.Context, c config.SandboxConfig, program DeviceP
 		Limits: sandbox.Limits{MemoryBytes: trialMemoryBytes, CPUMillis: trialCPUMillis, PIDs: trialPIDs, WallTime: program.Timeout},
 	}, func(unit string) { program.Progress("trying " + unit) })
 	program.Progress("removing the sandboxes")
-	report.ClosedProc = !rt.CanOpenProc()
 	for _, t := range trials {
 		report.Units = append(report.Units, showTrial(t, program.Timeout))
 	}

@@ -88,7 +88,7 @@ func Open(cfg Config) (*Sandboxes, error) {
 	s.Checks = selfcheck.New(cfg.Outcomes, cfg.Log, slices.Concat(cfg.StorageProbes, s.Probes())...)
 	// The remains of an earlier run have given up their devices by now.
 	s.Devices, err = devices.NewPool(s.config().Sandbox.DeviceConfig(), devices.Node{
-		Claims: rt.DeviceClaims, CanOpenProc: rt.CanOpenProc(),
+		Claims: rt.DeviceClaims, CanPinOOMScore: rt.CanPinOOMScore(),
 		Changed: s.Checks.Changed, Outcomes: cfg.Outcomes, Log: cfg.Log, Now: cfg.Now,
 	})
 	if err != nil {
