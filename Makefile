@@ -159,6 +159,13 @@ test-gpu: build ## Run tasks with GPUs in a virtual machine, on a real driver an
 	.ci/gpu/prepare
 	VM_GPUS=1 .ci/vm timeout 20m .ci/gpu/check
 
+# A Python that has PyTorch.
+PYTHON ?= python3
+
+.PHONY: test-real-gpu
+test-real-gpu: build ## Compare tasks with the host on a physical NVIDIA card (needs PyTorch: PYTHON=/path/to/python)
+	.ci/asroot "$$(command -v $(PYTHON))" .ci/gpu/real.py $(BIN) $(CHECKS)
+
 # Runs a command in a virtual machine that boots this host's systemd.
 UNDER_SYSTEMD = $(if $(wildcard /lib/systemd/systemd),,$(error install systemd first)) VM_STEADY=1 .ci/vm exec '$(CURDIR)/.ci/debian/boot'
 
