@@ -52,6 +52,7 @@ func storedVolumes(t *testing.T, released string, level int) {
 	c.upgraded[n] = true
 	restart(t, ctx, c.Cluster, n)
 	awaitNewLevel(t, ctx, c.Cluster)
+	current.acceptCrash(level, "dirty-rw")
 	current.shell("dirty-rw", "true")
 	current.run("workspace delete dirty-rw")
 	for volume, wanted := range want {

@@ -36,6 +36,20 @@ func (u cliUser) shell(workspace, script string) string {
 	return u.run("workspace exec", workspace, "--", "/bin/sh", "-c", script)
 }
 
+// reportedLossLevel is that of the first release whose workspaces fail their next call after a crash.
+const reportedLossLevel = 14
+
+// acceptCrash lets workspaces that died with a released node take commands again.
+func (u cliUser) acceptCrash(level int, workspaces ...string) {
+	u.t.Helper()
+	if level < reportedLossLevel {
+		return
+	}
+	for _, name := range workspaces {
+		u.run("workspace start", name)
+	}
+}
+
 func (u cliUser) importShell(name string) {
 	u.t.Helper()
 	pack := exec.CommandContext(u.ctx, "sh", "-ec", `mkdir -p root/etc; echo kept >root/etc/kept; echo doomed >root/etc/doomed
@@ -123,6 +137,7 @@ func storedWorkspaces(t *testing.T, released string, level int) {
 	c.upgraded[n] = true
 	restart(t, ctx, c.Cluster, n)
 	awaitNewLevel(t, ctx, c.Cluster)
+	current.acceptCrash(level, "dirty", "layered-dirty")
 	requirePreserved(t, "named saves", saves, current.documents("workspace saves"))
 	for name, wanted := range want {
 		check(name, name, wanted)
