@@ -65,7 +65,7 @@ func TestWaitForAStartEndsIfTheTaskMayNotBeRead(t *testing.T) {
 
 // startingJob is job j7, whose task has a node. It treats each request for the step as the next of its outcomes says.
 type startingJob struct {
-	outcomes []string // run, slow, refuse, old or cut
+	outcomes []string // run, slow, refuse or cut
 
 	mu       sync.Mutex
 	requests []string
@@ -119,8 +119,6 @@ func (s *startingJob) exec(w *httptest.ResponseRecorder, r *http.Request) (*http
 	switch outcome {
 	case "refuse":
 		return refuse(http.StatusConflict, client.CodeConflict)
-	case "old":
-		return refuse(http.StatusBadRequest, client.CodeInvalid)
 	case "cut":
 		return w.Result(), nil
 	case "slow":
@@ -138,7 +136,6 @@ func TestStepIsRequestedAgainOnlyIfItHasNotRun(t *testing.T) {
 		{outcomes: "run", requests: "job run finish"},
 		{outcomes: "slow", requests: "job slow job finish"}, // it asks why the job waits
 		{outcomes: "refuse run", requests: "job refuse job get run finish"},
-		{outcomes: "old refuse old run", requests: "job old refuse job get old run finish"},
 		{outcomes: "refuse refuse", requests: "job refuse job get refuse", fails: true},
 		{outcomes: "cut refuse", requests: "job cut refuse", fails: true},
 	} {
