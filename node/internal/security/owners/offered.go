@@ -2,7 +2,6 @@ package owners
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -10,7 +9,6 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
-	"holdfast/node/internal/lib/rpc"
 	"holdfast/sandbox"
 )
 
@@ -53,14 +51,7 @@ var OfferedHook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) err
 	if len(offered) == 0 {
 		return nil
 	}
-	bounds, err := askPathBounds.Try(ctx, a, 0, offered)
-	refusal, refused := errors.AsType[*rpc.Error](err)
-	if refused && refusal.Code == rpc.CodeNotFound {
-		return nil // a leader of the previous release cannot say what the rules forbid
-	}
-	if err != nil {
-		bounds, err = askPathBounds.Call(ctx, a, offered)
-	}
+	bounds, err := askPathBounds.Call(ctx, a, offered)
 	a.Sandbox.Account.Offered = bounds.applyTo(offered)
 	return err
 }

@@ -85,9 +85,6 @@ func (s *Service) Restore(ctx context.Context, saved *fsm.State, req Request) (*
 		out.Done = !req.DryRun
 		return out, nil
 	}
-	if err := s.host.State.RequireLevel(fsm.PartialRestoreLevel, "restoring single things").Err(); err != nil {
-		return nil, err
-	}
 	absent, err := s.store.Absent(ctx, p.files.chunks)
 	if err != nil {
 		return nil, err

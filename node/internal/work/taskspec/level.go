@@ -2,6 +2,7 @@ package taskspec
 
 import (
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -18,7 +19,8 @@ type gatedField struct {
 	name  string
 }
 
-var gatedSpecFields = gatedFields(reflect.TypeFor[fsm.Spec]())
+// gatedSpecFields leaves out the levels that every serving cluster has.
+var gatedSpecFields = slices.DeleteFunc(gatedFields(reflect.TypeFor[fsm.Spec]()), func(f gatedField) bool { return f.level <= fsm.FloorLevel })
 
 func gatedFields(t reflect.Type) (list []gatedField) {
 	for f := range t.Fields() {
