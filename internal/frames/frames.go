@@ -117,8 +117,6 @@ type Welcome struct {
 	Detail   string `cbor:"2,keyasint,omitempty"`
 	InFlight uint32 `cbor:"3,keyasint,omitempty"` // requests that may be unanswered
 	Index    uint64 `cbor:"4,keyasint,omitempty"` // applied at this node
-
-	Namespaces bool `cbor:"5,keyasint,omitempty"` // false if the node ignores Hello.Namespace
 }
 
 // Request asks for something under the token of the Hello.

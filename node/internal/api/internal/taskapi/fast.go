@@ -97,7 +97,7 @@ func (f *fastSession) greet(ctx context.Context, room *core.Slot, p *problem.Err
 
 // welcome answers a hello; a problem refuses, and is the error.
 func welcome(s *Routes, conn FastConn, p *problem.Error) error {
-	w := frames.Welcome{InFlight: uint32(s.limits.FastInFlight), Index: s.state.Index(), Namespaces: true}
+	w := frames.Welcome{InFlight: uint32(s.limits.FastInFlight), Index: s.state.Index()}
 	if p != nil {
 		w = frames.Welcome{Code: frames.CodeOf(p.Code()), Detail: detailOf(p)}
 	}
