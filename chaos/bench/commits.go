@@ -148,7 +148,7 @@ func (b *bench) webCommits(ctx context.Context, got map[string]float64) error {
 			submit  func(context.Context, *client.Client) (int, error)
 		}{
 			{"https", b.clients, maxSingles / 2, one(p)},
-			// As many tasks under way as the other rows have.
+			// These have far more tasks under way than the other rows, so they do not compare with the RPC.
 			{"stream", b.conns, maxMany, stream(p, lines)},
 			{"batch", b.conns, maxMany, batch(p, batchTasks)},
 		} {
