@@ -121,7 +121,11 @@ func deviceProgram(command, paths []string) (program node.DeviceProgram, err err
 			return program, err
 		}
 		program.Command[0] = own.Target
-		// That is refused in a system directory or in another mount, where the program is already.
+		hasProgram := func(m sandbox.Mount) bool { return strings.HasPrefix(own.Target, m.Target+"/") }
+		if slices.ContainsFunc(program.Mounts, hasProgram) {
+			return program, validMounts(program.Mounts)
+		}
+		// That is refused in a system directory, where the program is already.
 		if with := append(slices.Clone(program.Mounts), own); validMounts(with) == nil {
 			program.Mounts = with
 		}
