@@ -8,7 +8,7 @@ import (
 )
 
 func deviceFlags(f *pflag.FlagSet) func(*client.TaskSpec) error {
-	read := cli.DeviceFlags(f, "gpus", "GPUs, as `[MODEL:]N`; the default CPUs and memory grow with them (nothing has computed on a physical GPU with holdfast)",
+	read := cli.DeviceFlags(f, "gpus", "GPUs, as `[MODEL:]N`; the default CPUs and memory grow with them",
 		"device", "other devices that nodes offer, as `KIND=N` or KIND for one (repeatable)")
 	return func(t *client.TaskSpec) (err error) {
 		t.Devices, err = read()
