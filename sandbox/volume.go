@@ -15,7 +15,6 @@ import (
 
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/loopfs"
-	"holdfast/sandbox/internal/space"
 )
 
 // Volume is a writable file system of a fixed size for one sandbox at a time. The
@@ -34,6 +33,7 @@ type Volume struct {
 	onDisk, persistent bool
 	image              fs.FileInfo // of its file, if it is persistent
 	empty              Space       // of a new volume in memory
+	margin             margin
 }
 
 // volumeFilesMode is that of the directory that Spec.Volume shows.
@@ -66,6 +66,12 @@ func NewMemoryVolume(target string, size int64) (*Volume, error) {
 // NewDiskVolume creates a volume in space that it reserves in the directory dir.
 // It needs loop devices and mkfs.ext4, but no quota support from the host.
 func NewDiskVolume(ctx context.Context, target, dir string, size int64) (*Volume, error) {
+	return NewDiskVolumeWithMargin(ctx, target, dir, size, 0)
+}
+
+// NewDiskVolumeWithMargin also reserves a margin for WatchSpace, usually of DiskMarginBytes.
+func NewDiskVolumeWithMargin(ctx context.Context, target, dir string, size, marginBytes int64) (*Volume, error) {
+	size += marginBytes
 	image, err := os.OpenFile(dir, os.O_RDWR|unix.O_TMPFILE, 0o600)
 	if err != nil {
 		return nil, err
@@ -78,14 +84,21 @@ func NewDiskVolume(ctx context.Context, target, dir string, size int64) (*Volume
 	if err != nil {
 		return nil, fmt.Errorf("reserve %d MiB: %w", size>>20, err)
 	}
-	if err := (loopfs.Format{Size: size}).Write(ctx, image, dir); err != nil {
+	if err := (loopfs.Format{Size: size, Margin: marginBytes}).Write(ctx, image, dir); err != nil {
 		return nil, err
 	}
 	mount, err := loopfs.MountImage(image)
 	if err != nil {
 		return nil, err
 	}
-	return (&Volume{target: target, mount: mount, onDisk: true}).open()
+	v, err := (&Volume{target: target, mount: mount, onDisk: true}).open()
+	if err != nil || marginBytes == 0 {
+		return v, err
+	}
+	if err := v.margin.create(v.dir, marginBytes); err != nil {
+		return nil, errors.Join(fmt.Errorf("reserve the volume's margin: %w", err), v.release())
+	}
+	return v, nil
 }
 
 // OpenVolume opens the volume in file, for an Overlay, and creates it if there is none.
@@ -171,9 +184,6 @@ func (v *Volume) Used() (n int64, full bool) {
 	return now.UsedBytes, now.Full
 }
 
-// Space may be called after Close.
-func (v *Volume) Space() Space { return space.OfFile(v.dir) }
-
 // Resize changes how many bytes a volume in memory holds, also while a sandbox uses it.
 func (v *Volume) Resize(size int64) error {
 	fs, err := unix.Fspick(int(v.dir.Fd()), "", unix.FSPICK_EMPTY_PATH|unix.FSPICK_CLOEXEC)
@@ -215,7 +225,7 @@ func (v *Volume) release() (err error) {
 			err = errors.Join(err, root.Close())
 		}
 	}
-	linux.CloseFiles([]*os.File{v.dir, v.mount})
+	linux.CloseFiles([]*os.File{v.margin.filler, v.dir, v.mount})
 	return err
 }
 

@@ -31,6 +31,7 @@ const (
 // Format describes an empty file system.
 type Format struct {
 	Size    int64
+	Margin  int64 // the part of Size that adds no inodes
 	journal bool
 }
 
@@ -86,7 +87,7 @@ func (f Format) make(ctx context.Context, dir string) (map[int64][]byte, error) 
 		features += ",^has_journal"
 	}
 	// An inode of 128 bytes, the old default for small sizes, has times in whole seconds.
-	err = E2fsprogs(ctx, "mkfs.ext4", image, "-qF", "-m0", "-b4096", "-I256", "-N", strconv.FormatInt(Inodes(f.Size), 10),
+	err = E2fsprogs(ctx, "mkfs.ext4", image, "-qF", "-m0", "-b4096", "-I256", "-N", strconv.FormatInt(Inodes(f.Size-f.Margin), 10),
 		"-O", features, "-E", "nodiscard,lazy_itable_init=1,lazy_journal_init=1", PassedImage)
 	if err != nil {
 		return nil, err
@@ -146,7 +147,7 @@ func CreateImage(ctx context.Context, file string, size int64) error {
 		return err
 	}
 	defer image.Close()
-	if err := cmp.Or(image.Truncate(size), Format{size, true}.Write(ctx, image, dir)); err != nil {
+	if err := cmp.Or(image.Truncate(size), Format{Size: size, journal: true}.Write(ctx, image, dir)); err != nil {
 		return err
 	}
 	if err := unix.Linkat(unix.AT_FDCWD, linux.ProcPath(image), unix.AT_FDCWD, file, unix.AT_SYMLINK_FOLLOW); err != nil && !errors.Is(err, fs.ErrExist) {

@@ -59,7 +59,7 @@ func watchSpace(a *attempt.Attempt, volume *sandbox.Volume) error {
 			return err
 		}
 	}
-	gauge := sandbox.WatchSpace(volume.Space)
+	gauge := volume.WatchSpace()
 	a.Defer(func() { gauge.Stop() })
 	a.OnExit(func(exit *worker.Exit) {
 		peak, filled := gauge.Stop()

@@ -157,14 +157,22 @@ func shareMemory(a *attempt.Attempt, volume *sandbox.Volume, mounted bool) {
 	}
 }
 
+// marginsToSpare is how many margins must fit on the node's disk for a volume to get one.
+const marginsToSpare = 32
+
 func newVolume(ctx context.Context, a *attempt.Attempt) (*sandbox.Volume, error) {
 	size := Bytes(a.Spec)
 	if a.Spec.DiskBytes == 0 {
 		return sandbox.NewMemoryVolume(Path, size)
 	}
 	var volume *sandbox.Volume
-	release, err := a.Host.Disk.Reserve(size, func() (err error) {
-		volume, err = sandbox.NewDiskVolume(ctx, Path, a.Host.DataDir, size)
+	var margin int64
+	// The scheduler does not count a margin, so it is left out where others could miss its space.
+	if a.FailsAtLimits() && a.Host.Disk.Spare() > size+marginsToSpare*sandbox.DiskMarginBytes {
+		margin = sandbox.DiskMarginBytes
+	}
+	release, err := a.Host.Disk.Reserve(size+margin, func() (err error) {
+		volume, err = sandbox.NewDiskVolumeWithMargin(ctx, Path, a.Host.DataDir, size, margin)
 		return err
 	})
 	if err == nil {
