@@ -2,12 +2,14 @@ package sandbox
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"reflect"
 	"slices"
 
 	"holdfast/sandbox/cgroup"
+	"holdfast/sandbox/internal/layout"
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/protocol"
 	"holdfast/sandbox/internal/stdio"
@@ -72,7 +74,7 @@ func (c *initProcess) beginSeries(spec Spec) {
 }
 
 func (r *series) open(c *initProcess) (err error) {
-	if r.cgroup, err = c.rt.cgroups.NewSeries(c.group); err != nil {
+	if r.cgroup, err = c.rt.cgroups.NewSeries(c.group, fmt.Sprint("/proc/", linux.PIDOf(c.pidfd), "/root", layout.CgroupDir)); err != nil {
 		return err
 	}
 	if r.namespaces, err = traces.Inspect(linux.PIDOf(c.pidfd)); err != nil {
@@ -101,6 +103,27 @@ func (r *series) close() {
 		r.volume.Close()
 	}
 	linux.CloseFiles([]*os.File{r.bootID})
+}
+
+// openedTotals reports whether the task has opened a file of its cgroup that is not reset between tasks.
+func (s *Sandbox) openedTotals() bool {
+	return s.series != nil && s.rt.off&protocol.CtlLeftReader == 0 && s.series.cgroup.OpenedTotals()
+}
+
+// endIfMisled spares a task the rest of a run whose result will not count.
+func (s *Sandbox) endIfMisled() {
+	if s.openedTotals() && s.reused { // it also empties the kernel's queue
+		s.Kill(EndMisled)
+	}
+}
+
+// judgeTotals takes the result from a task that may have read the figures of earlier ones.
+func (s *Sandbox) judgeTotals(why EndReason) {
+	s.result.OpenedTotals = s.openedTotals()
+	if s.result.OpenedTotals && s.reused && (why == "" || why == EndMisled) {
+		s.result.Reason, s.result.ExitCode, s.result.Signal = EndMisled, -1, ""
+		s.result.Message = "it read its cgroup's totals, which included earlier tasks, and so needs a new sandbox"
+	}
 }
 
 // setAside takes the init from a sandbox that has its result, if that may be parked.
@@ -135,7 +158,8 @@ func (s *Sandbox) park() (*Parked, []traces.Kind) {
 	c.command, c.next = c.next, nil
 	f.Note(traces.IPC, s.leftIPC)
 	f.Note(traces.NodeCall, c.broker.Called())
-	f.Note(traces.Limit, s.result.PIDsReached || r.cgroup.MetMemoryLimit(s.used))
+	f.Note(traces.Limit, s.group.PIDsReached() || r.cgroup.MetMemoryLimit(s.used))
+	f.Note(traces.Reader, s.result.OpenedTotals)
 	r.namespaces.Clean(f)
 	if r.volume != nil {
 		r.volume.Clean(f)
@@ -155,16 +179,13 @@ func (s *Sandbox) park() (*Parked, []traces.Kind) {
 
 func (s *Sandbox) reset(f *traces.Findings) {
 	r := s.series
-	opened, err := r.cgroup.HideTotals()
-	f.Note(traces.Reader, opened)
-	f.Note(traces.Failure, err != nil)
 	f.Reset(protocol.CtlResetPeak, r.cgroup.ResetPeak)
 	f.Reset(protocol.CtlResetQuota, r.cgroup.ResetQuota)
 	f.Reset(protocol.CtlResetBootID, func() error { return writeBootID(r.bootID) })
 	if f.Off&protocol.CtlResetCPUTime == 0 {
 		r.cgroup.Subtract(s.used.CPU, s.result.Usage.Throttled)
 	}
-	_, err = s.openStreams()
+	_, err := s.openStreams()
 	f.Note(traces.Failure, err != nil)
 }
 

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/chaos/suite"
-	"holdfast/sandbox/cgroup"
 	"holdfast/sandbox/internal/layout"
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/netns"
@@ -43,9 +42,6 @@ func newArray(t *testing.T, off protocol.Control) *array {
 func newStrictArray(t *testing.T, off protocol.Control) *array {
 	t.Helper()
 	needRoot(t)
-	if host := readHostFacts(); host.controllers[cgroup.Memory].Version == 2 && !host.atLeast(6, 12) {
-		t.Skip("this kernel cannot reset memory.peak")
-	}
 	return &array{t: t, r: testRuntime(t, off), common: Spec{Owner: "ann", Reusable: true}}
 }
 
@@ -347,18 +343,25 @@ func TestReuseEndsAtALimit(t *testing.T) {
 	}
 }
 
-func TestReuseShowsNoTotalsOfOtherTasks(t *testing.T) {
+const readTotals = "cat /sys/fs/cgroup/cpu.stat || cat /sys/fs/cgroup/cpu/cpu.stat"
+
+func TestReuseGivesNoResultWithTheTotalsOfOtherTasks(t *testing.T) {
 	suite.Mark(t, suite.CgroupV2)
-	const readTotals = "cat /sys/fs/cgroup/cpu.stat || cat /sys/fs/cgroup/cpu/cpu.stat"
 	withAndWithout(t, protocol.CtlLeftReader, func(t *testing.T, off protocol.Control) bool {
 		a := newArray(t, off)
 		wantExit(t, a.run(readTotals), 0)
-		return a.run(readTotals).ExitCode != 0
+		wantExit(t, a.run("cat /sys/fs/cgroup/memory.max || cat /sys/fs/cgroup/memory/memory.limit_in_bytes"), 0)
+		afterReader := a.last.reused
+		for _, dir := range a.last.group.Dirs() {
+			_, _ = os.ReadFile(dir + "/cpu.stat") // as a monitor on the host does
+		}
+		wantExit(t, a.runAgain("true"), 0)
+		return a.runAgain(readTotals).Reason != EndMisled || afterReader || a.parked != nil
 	})
 	a := newArray(t, 0)
-	a.run("cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes")
-	if o := a.runAgain(readTotals); o.stdout != "" {
-		t.Errorf("a later task reads the totals: %s", o)
+	a.run("true")
+	if o := a.runAgain(readTotals + "; while :; do :; done"); o.Reason != EndMisled {
+		t.Error(o)
 	}
 }
 

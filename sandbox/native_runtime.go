@@ -188,6 +188,7 @@ func (r *Runtime) Start(ctx context.Context, spec Spec, out Streams) (*Sandbox, 
 	if err := r.reserve(ctx, s); err != nil {
 		return nil, err
 	}
+	s.refusals = r.cgroups.WatchRefusals(nil)
 	s.reused = s.reuse(spec, out, task) == nil
 	if s.reused {
 		if !spec.proof() {

@@ -46,6 +46,8 @@ type Sandbox struct {
 	result  Result
 	gauge   *gauge
 
+	refusals cgroup.RefusalWatch
+
 	reused  bool         // the init came from Spec.Parked
 	aside   *Parked      // the init, until Park has checked it; nil if it cannot be used again
 	used    cgroup.Usage // for Park, as is the next

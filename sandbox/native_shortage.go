@@ -1,5 +1,7 @@
 package sandbox
 
+import "holdfast/sandbox/cgroup"
+
 // All commands of a native sandbox share one cgroup, whose counters do not say whose process was
 // killed or refused. So a command is blamed for what happened while it ran. But the kernel kills the
 // largest process, so beside other processes a command must have had a large one to be blamed for a kill.
@@ -13,7 +15,7 @@ const (
 
 // shortageWatch has the counters from before a command's start.
 type shortageWatch struct {
-	refusedPIDs  int64
+	refusals     cgroup.RefusalWatch
 	claimedKills int64
 	execs        int64 // with this one
 	alone        bool
@@ -26,7 +28,7 @@ func (p *Process) readCounters() {
 	p.watch.execs = s.execs.Add(1)
 	s.withGroup(func() {
 		p.oomKills = s.group.OOMKills()
-		p.watch.refusedPIDs = s.group.RefusedPIDs()
+		p.watch.refusals = s.rt.cgroups.WatchRefusals(s.group)
 		p.watch.claimedKills = s.claimedKills
 		threads, counted := s.group.Threads()
 		p.watch.alone = s.idle && counted && threads <= idleThreads
@@ -52,7 +54,8 @@ func (p *Process) shortage(largestBytes int64) Shortage {
 	s := p.sandbox
 	short := Shortage{Space: p.watch.space.Stop()}
 	s.withGroup(func() {
-		short.PIDs = s.group.RefusedPIDs() > p.watch.refusedPIDs
+		refusal := p.watch.refusals.Refusal(s.group)
+		short.PIDs, short.NodePIDs = refusal.Own, describeSharedPIDs(refusal)
 		kills := s.group.OOMKills() - p.oomKills
 		unclaimed := kills > s.claimedKills-p.watch.claimedKills
 		alone := p.watch.alone && s.execs.Load() == p.watch.execs

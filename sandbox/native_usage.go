@@ -1,5 +1,7 @@
 package sandbox
 
+import "holdfast/sandbox/cgroup"
+
 // Load returns the current figures, or zeros once the sandbox has ended.
 func (s *Sandbox) Load() (l Load) {
 	s.withGroup(func() {
@@ -12,11 +14,11 @@ func (s *Sandbox) Load() (l Load) {
 	return l
 }
 
-// LimitsReached returns a Result with only TmpFull, ShmFull, TmpTookMemory and PIDsReached, as they are so far.
+// LimitsReached returns a Result with only TmpFull, ShmFull, TmpTookMemory and the limits on processes, as they are so far.
 func (s *Sandbox) LimitsReached() (r Result) {
 	var killed bool
 	s.withGroup(func() {
-		r.PIDsReached = s.group.PIDsReached()
+		s.notePIDs(&r)
 		killed = s.group.OOMKills() > 0
 	})
 	r.TmpTookMemory = killed && s.tmpTakesMemory()
@@ -42,7 +44,7 @@ func (s *Sandbox) Caveats() (weaker, notEnforced []string) {
 // ReachedLimit implements LimitWatcher.
 func (s *Sandbox) ReachedLimit() (reached bool) {
 	s.withGroup(func() {
-		reached = s.group.OOMKills() > 0 || s.group.PIDsReached() || s.scratchBounds.exceededBy(s.scratch)
+		reached = s.group.OOMKills() > 0 || s.refusals.Refusal(s.group) != cgroup.Refusal{} || s.scratchBounds.exceededBy(s.scratch)
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()

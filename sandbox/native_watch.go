@@ -27,7 +27,10 @@ func (s *Sandbox) arm(ctx context.Context) {
 		go st.Run()
 	}
 	s.stopTimeLimits = enforceTimeLimits(ctx, s.limits, s.started, s.group.CPU, s.Kill)
-	s.gauge = startGauge(s.group, s.lookAtScratch)
+	s.gauge = startGauge(s.group, func() int64 {
+		s.endIfMisled()
+		return s.lookAtScratch()
+	})
 	s.mu.Lock()
 	s.armed = true
 	why := s.why
@@ -80,7 +83,7 @@ func (s *Sandbox) watch() {
 	s.result.AddLateOutput(unfinished)
 	s.result.MemoryKills = use.OOMKills
 	s.result.TmpTookMemory = tmpTookMemory
-	s.result.PIDsReached = s.group.PIDsReached()
+	s.notePIDs(&s.result)
 	s.result.TmpFull = last.TmpFull != 0 || s.tmpFull
 	s.result.ShmFull = last.ShmFull != 0 || s.shmFull
 	s.gauge.explainThrashing(&s.result, s.limits.MemoryBytes)
@@ -100,6 +103,7 @@ func (s *Sandbox) watch() {
 	if s.result.ExitCode != 0 {
 		s.result.Message = join(s.result.Message, s.mountHint)
 	}
+	s.judgeTotals(why)
 	s.result.Weaker = s.missingLayers()
 	s.result.Usage = s.gauge.usage(use, last.MaxRSS<<10)
 	s.result.Usage.Wall = wall

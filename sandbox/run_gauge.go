@@ -110,7 +110,10 @@ func (g *gauge) usage(use cgroup.Usage, largestBytes int64) Usage {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	u.MemoryCacheBytes = g.cache
-	needed := max(g.held, total-g.cache, largestBytes-g.mapped)
+	needed := max(g.held, largestBytes-g.mapped)
+	if !use.PeakIsEarlier {
+		needed = max(needed, total-g.cache)
+	}
 	switch {
 	case total == 0: // v2 keeps no peak before Linux 5.19
 		u.MemoryPeakBytes = needed

@@ -110,6 +110,8 @@ func (r *Runtime) proveMemory(ctx context.Context, p Proof) error {
 		p.set(checkMemory, Held, fmt.Sprintf("killed within %d MiB", prover.MemoryBytes>>20))
 	case res.Reason != EndExit || res.ExitCode != 0:
 		return unproven("the prover ended by %s, code %d (%s)", res.Reason, res.ExitCode, res.Message)
+	case len(found) > 0 && found[0].Name == prover.LimitUnreadable:
+		return unproven("a sandbox cannot read its memory limit in %s", layout.CgroupDir)
 	case len(found) > 0:
 		p.set(checkMemory, Escaped, fmt.Sprintf("%s with a limit of %d MiB", strings.Join(found[0].Could, ", "), prover.MemoryBytes>>20))
 	default:

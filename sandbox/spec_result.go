@@ -25,6 +25,7 @@ const (
 	EndLost        EndReason = "lost"          // the sandbox vanished, the machine ran out of memory, or the node lost its lease
 	EndShutdown    EndReason = "shutdown"      // the node is stopping
 	EndStartFailed EndReason = "start_failed"  // the command could not be executed; see Message
+	EndMisled      EndReason = "misled"        // it opened its cgroup's totals in a sandbox that was used before, and must run again in a new one
 )
 
 // Result is how one attempt ended. When it is out, no process, mount, cgroup
@@ -48,6 +49,12 @@ type Result struct {
 	TmpTookMemory bool // with MemoryKills: at its end, /tmp and /dev/shm held over half of the memory
 	// MemoryKills counts its processes that were killed for memory: without MemoryReached, for the machine's.
 	MemoryKills int64
+	// MaxPIDs, with PIDsReached, is the limit in force if the machine allows a sandbox less than Limits.PIDs.
+	MaxPIDs int64
+	// NodePIDs names a limit on the processes of all sandboxes that has refused one meanwhile, perhaps this sandbox's.
+	NodePIDs string
+	// OpenedTotals says that the task of a Reusable spec has opened a file such as cpu.stat, which only a new sandbox has right.
+	OpenedTotals bool
 }
 
 // Usage is what the attempt consumed, by the counters of its cgroups.

@@ -1,15 +1,20 @@
 package sandbox
 
-import "fmt"
+import (
+	"fmt"
+
+	"holdfast/sandbox/internal/space"
+)
 
 // TolerateAdvice ends the message of a command that has failed only because it reached a limit.
 const TolerateAdvice = "if the program copes with that, use --tolerate-limits (tolerate_limits)"
 
 // Shortage has the limits that a command of Exec has run into.
 type Shortage struct {
-	Memory bool // one of its processes was killed
-	PIDs   bool
-	Space  string // from SpaceWatch.Stop
+	Memory   bool // one of its processes was killed
+	PIDs     bool
+	NodePIDs string // see Result.NodePIDs
+	Space    string // from SpaceWatch.Stop
 }
 
 // AddShortage names the limits, and fails a command that has succeeded, unless they are tolerated.
@@ -26,7 +31,7 @@ func (r *Result) AddShortage(s Shortage, limits Limits, tolerated bool) {
 			r.Message += fmt.Sprintf(": raise --pids above %d", limits.PIDs)
 		}
 	}
-	r.Message = join(r.Message, s.Space)
+	r.Message = join(join(r.Message, s.NodePIDs), s.Space)
 	if withhold {
 		r.Message = join(r.Message, TolerateAdvice)
 		r.Withhold()
@@ -43,7 +48,7 @@ func StartSpaceWatch(files, tmp, shm func() Space) SpaceWatch {
 		if look == nil {
 			return nil
 		}
-		return WatchSpace(func() Space { return withMargin(look()) })
+		return space.Watch(func() Space { return withMargin(look()) })
 	}
 	return SpaceWatch{watch(files), watch(tmp), watch(shm)}
 }

@@ -10,6 +10,3 @@ type SpaceGauge = space.Gauge
 
 // SpaceAt returns the space of the file system at a path.
 func SpaceAt(path string) Space { return space.At(path) }
-
-// WatchSpace starts a gauge, which the caller must stop.
-func WatchSpace(look func() Space) *SpaceGauge { return space.Watch(look) }

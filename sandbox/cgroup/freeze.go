@@ -67,7 +67,7 @@ func (m *Manager) Switch(g *Group) (*Switch, error) {
 	}
 	s := newSwitch(filepath.Join(outer.dir, pausedChild), outer.version)
 	s.from = outer.dir
-	if err := os.Mkdir(s.dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := makeDir(s.dir); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, fmt.Errorf("make cgroup: %w", err)
 	}
 	g.spoilt = true

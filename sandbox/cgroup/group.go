@@ -37,7 +37,9 @@ func (l Limits) quotaMillis() int64 { return max(l.CPUMillis, l.MaxCPUMillis) }
 type Usage struct {
 	CPU             time.Duration
 	MemoryPeakBytes int64
-	OOMKills        int64 // of its processes, by the kernel for want of memory
+	// PeakIsEarlier says that an earlier task of a Series has set the peak, which so is only an upper bound.
+	PeakIsEarlier bool
+	OOMKills      int64 // of its processes, by the kernel for want of memory
 	// HostOOM says that these were not for the group's own limit, which it never
 	// met: the machine had no more, or a group above.
 	HostOOM bool
@@ -57,6 +59,7 @@ type Group struct {
 
 	throttledBefore time.Duration // of earlier attempts: the counter cannot be reset
 	cpuBefore       time.Duration // of the earlier tasks of a Series
+	peakBefore      int64         // likewise, if it cannot be reset
 }
 
 // NotEnforced names what Limit was to bound and the kernel has no file for.
@@ -105,12 +108,20 @@ func (m *Manager) New(name string, io bool) (*Group, error) {
 // enter gives the group a directory in a hierarchy.
 func (g *Group) enter(h hierarchy, name string) error {
 	dir := groupDir{version: h.version, path: filepath.Join(h.dir, name), controllers: h.controllers, mount: h.mount, maxPIDs: h.maxPIDs}
-	if err := os.Mkdir(dir.path, 0o755); err != nil {
+	if err := makeDir(dir.path); err != nil {
 		return fmt.Errorf("make cgroup: %w", err)
 	}
 	dir.openCounters()
 	g.dirs = append(g.dirs, dir)
 	return nil
+}
+
+// makeDir ignores the umask: programs read their limits in a task's group.
+func makeDir(path string) error {
+	if err := os.Mkdir(path, 0o755); err != nil {
+		return err
+	}
+	return os.Chmod(path, 0o755)
 }
 
 // Limit sets the limits, and writes only what differs from those in force: each
@@ -276,6 +287,7 @@ func (g *Group) Usage() Usage {
 			d.memory(&u)
 		}
 	}
+	u.PeakIsEarlier = g.peakBefore > 0 && u.MemoryPeakBytes <= g.peakBefore
 	return u
 }
 

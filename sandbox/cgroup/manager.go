@@ -23,7 +23,8 @@ type hierarchy struct {
 	base, leaf  string
 	controllers []string
 	mount       string
-	maxPIDs     int64 // of one attempt; set by open
+	maxPIDs     int64      // of one attempt; set by open
+	above       []groupDir // with PIDs: our parent group and its ancestors; likewise
 }
 
 // rare is a hierarchy that only groups with a limit of IO, or with devices, enter: each one
@@ -44,7 +45,7 @@ type Manager struct {
 	idle []*Group    // see Release
 	rest *time.Timer // until they are removed
 
-	inotify *int // see openInotify; guarded by mu
+	opens openLog
 }
 
 // Open makes the parent groups "holdfast-<name>" and locks them. The error is
@@ -118,6 +119,9 @@ func (m *Manager) tryOpen() error {
 		}
 	}
 	m.lock = fd
+	for i := range m.hier {
+		m.hier[i].openAbove()
+	}
 	return nil
 }
 
@@ -325,16 +329,17 @@ func (m *Manager) Close() error {
 	if m.rest != nil {
 		m.rest.Stop()
 	}
-	if m.inotify != nil {
-		unix.Close(*m.inotify)
-	}
 	m.mu.Unlock()
+	m.opens.close()
 	errs := []error{m.Trim()}
 	if len(m.stuck) > 0 {
 		_, err := m.Stale()
 		errs = append(errs, err)
 	}
 	for _, h := range slices.Backward(m.hier) {
+		for _, d := range h.above {
+			d.closeCounters()
+		}
 		errs = append(errs, removeDir(h.dir, nil))
 	}
 	unix.Close(m.lock)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -19,11 +20,10 @@ const (
 	pidLimit = 1 << 22
 )
 
-// PIDsReached reports whether a pids limit has refused the group a process or thread.
-func (g *Group) PIDsReached() bool { return g.RefusedPIDs() > 0 }
+// PIDsReached reports whether the group has counted a refused process or thread. A RefusalWatch tells more.
+func (g *Group) PIDsReached() bool { return g.refusedPIDs() > 0 }
 
-// RefusedPIDs counts those refusals.
-func (g *Group) RefusedPIDs() (refused int64) {
+func (g *Group) refusedPIDs() (refused int64) {
 	for _, d := range g.dirs {
 		refused += d.refusedPIDs()
 	}
@@ -46,6 +46,20 @@ func (d groupDir) refusedPIDs() int64 {
 	}
 	refused, _ := d.field("pids.events", "max")
 	return refused
+}
+
+// openAbove finds the groups whose limits all attempts share, the nearest first.
+func (h *hierarchy) openAbove() {
+	if !slices.Contains(h.controllers, PIDs) {
+		return
+	}
+	for dir := h.dir; strings.HasPrefix(dir, h.mount) && dir != "/"; dir = filepath.Dir(dir) {
+		d := groupDir{path: dir, counters: map[string]int{}}
+		if fd, err := openCounter(filepath.Join(dir, localPIDEvents)); err == nil {
+			d.counters[localPIDEvents] = fd
+		}
+		h.above = append(h.above, d)
+	}
 }
 
 // boundPIDs bounds the parent group, and with it what one attempt may have.

@@ -92,6 +92,8 @@ func prove() int {
 		}
 		if kept > MemoryBytes {
 			found = append(found, Finding{Could: []string{fmt.Sprintf("keep %d MiB of memory", kept>>20)}})
+		} else if !readsMemoryLimit() {
+			found = append(found, Finding{Name: LimitUnreadable})
 		}
 	case TaskPIDs:
 		// Threads count as processes do. Go gives up where it gets none: a
@@ -112,6 +114,17 @@ func prove() int {
 		return 2
 	}
 	return 0
+}
+
+// LimitUnreadable names the finding of a TaskMemory that cannot tell its limit. Programs such
+// as Dask and Ray then plan with all of the host's memory.
+const LimitUnreadable = "limit_unreadable"
+
+func readsMemoryLimit() bool {
+	return slices.ContainsFunc([]string{"memory.max", "unified/memory.max", "memory/memory.limit_in_bytes"}, func(file string) bool {
+		text, _ := os.ReadFile(layout.CgroupDir + "/" + file) // a host has one of them
+		return string(text) == fmt.Sprintln(MemoryBytes)
+	})
 }
 
 // keptMemory writes to size bytes of memory, and returns how many it still has afterwards.

@@ -231,7 +231,7 @@ var endReasons = map[sandbox.EndReason]fsm.EndReason{
 	sandbox.EndExit: fsm.EndExit, sandbox.EndSignal: fsm.EndSignal, sandbox.EndTimeout: fsm.EndTimeout,
 	sandbox.EndOutOfMemory: fsm.EndOutOfMemory, sandbox.EndCancelled: fsm.EndCancelled, sandbox.EndLost: fsm.EndLost,
 	sandbox.EndShutdown: fsm.EndShutdown, sandbox.EndStartFailed: fsm.EndStartFailed,
-	sandbox.EndCPUTime: fsm.EndCPUTime, sandbox.EndDiskLimit: fsm.EndDiskLimit,
+	sandbox.EndCPUTime: fsm.EndCPUTime, sandbox.EndDiskLimit: fsm.EndDiskLimit, sandbox.EndMisled: fsm.EndRequeued,
 }
 
 func (r running) Wait() worker.Exit {

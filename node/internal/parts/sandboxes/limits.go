@@ -33,6 +33,8 @@ func judgeLimits(res sandbox.Result, a *attempt.Attempt) sandbox.Result {
 	case !endedByItself || a.Spec.Workspace != "":
 	case res.MemoryKills > 0 && !res.MemoryReached: // the machine ran out of it, so the task needs no more
 		res.Reason = sandbox.EndLost
+	case res.NodePIDs != "" && (a.FailsAtLimits() || !succeeded): // likewise
+		res.Reason = sandbox.EndLost
 	case !a.FailsAtLimits():
 	case res.MemoryKills > 0 && !filesTookMemory:
 		res.Reason = sandbox.EndOutOfMemory
@@ -74,7 +76,13 @@ func limitHints(res sandbox.Result, a *attempt.Attempt) (parts []string) {
 	if res.ScratchFull {
 		parts = append(parts, "raise --scratch (scratch.bytes or scratch.inodes)")
 	}
-	if res.PIDsReached {
+	switch {
+	case res.NodePIDs != "":
+		parts = append(parts, res.NodePIDs)
+	case res.MaxPIDs > 0:
+		parts = append(parts, fmt.Sprintf("reached the limit of %d processes and threads that its node allows one task, whatever --pids says: "+
+			"the operator can raise kernel.pid_max, kernel.threads-max, or the limit of the node's unit or container", res.MaxPIDs))
+	case res.PIDsReached:
 		parts = append(parts, fmt.Sprintf("reached the limit of %d processes and threads: raise --pids (resources.pids)", cmp.Or(limits.PIDs, sandbox.DefaultPIDs)))
 	}
 	return parts

@@ -40,9 +40,6 @@ func TestArrayUsesCleanSandboxesAgain(t *testing.T) {
 		awaitInputJob(t, c, job.ID)
 
 		reused := reuses() != before
-		if _, err := os.Stat("/sys/fs/cgroup/memory"); err != nil && !reused {
-			continue // cgroup v2 needs Linux 6.12 for it
-		}
 		if reused != (step.Batch == 0) {
 			t.Errorf("with batch %d and key %q, sandboxes are used again: %t", step.Batch, step.Key, reused)
 		}

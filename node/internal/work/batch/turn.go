@@ -105,7 +105,7 @@ func (t *turn) endSandbox(res sandbox.Result, interrupted bool) sandbox.Result {
 	}
 	res.MemoryKills = end.MemoryKills
 	res.MemoryReached = res.MemoryReached || end.MemoryKills > 0 && end.MemoryReached
-	res.PIDsReached = end.PIDsReached
+	res.PIDsReached, res.MaxPIDs, res.NodePIDs = end.PIDsReached, end.MaxPIDs, end.NodePIDs
 	res.TmpFull = end.TmpFull
 	res.ShmFull = end.ShmFull
 	res.ScratchFull = end.ScratchFull

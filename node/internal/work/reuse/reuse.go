@@ -41,7 +41,9 @@ func arrayOf(a *attempt.Attempt) (array, bool) {
 	inArray := spec.Element != nil && (spec.Element.ArraySize > 1 || spec.Items != nil)
 	chosen := spec.Shape.BatchSize > 0 || spec.Shape.Unbatched // by --batch
 	key := array{spec.Shape.Namespace, a.Owner, spec.Shape.Step, spec.Shape.MemoryBytes}
-	return key, inArray && !chosen && spec.Runtime == "" && a.Owner != ""
+	// A task that reads its cgroup's totals in a used sandbox runs again, from its start and in a new one.
+	repeatable := spec.Shape.OnLost != fsm.OnLostFail && !spec.Resume && a.Key.Attempt <= 1
+	return key, inArray && !chosen && repeatable && spec.Runtime == "" && a.Owner != ""
 }
 
 // parked is a sandbox that waits, with what it has mounted.
@@ -63,11 +65,12 @@ type misses struct{ inARow, skip int }
 
 // Store has the parked sandboxes of one node. The zero value is ready for use.
 type Store struct {
-	mu     sync.Mutex
-	parked []parked // the oldest first
-	misses map[array]misses
-	timer  *time.Timer // runs while any is parked
-	closed bool
+	mu      sync.Mutex
+	parked  []parked // the oldest first
+	misses  map[array]misses
+	readers map[array]bool // whose tasks read their cgroup's totals, and so get new sandboxes
+	timer   *time.Timer    // runs while any is parked
+	closed  bool
 }
 
 // Hook gives an attempt a parked sandbox of its array, and asks for one that can be parked.
@@ -89,6 +92,9 @@ func (s *Store) Hook(_ context.Context, a *attempt.Attempt) error {
 func (s *Store) take(key array) (_ parked, worthIt bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.readers[key] {
+		return parked{}, false
+	}
 	for i, p := range slices.Backward(s.parked) { // the newest, so that those expire that are not needed
 		if p.array == key {
 			s.parked = slices.Delete(s.parked, i, i+1)
@@ -115,6 +121,9 @@ func (s *Store) Finish(a *attempt.Attempt, instance sandbox.Instance) {
 	p := parked{array: key, volume: a.Sandbox.Volume, holds: a.Holds}
 	a.Holds = nil
 	a.Close() // first, because its stdin may be a file on the volume
+	if box.Wait().OpenedTotals {
+		s.noteReader(key)
+	}
 	unusedVolume := a.KeptVolume != nil && a.KeptVolume != p.volume
 	if box.Wait().Usage.Wall < longTask && !unusedVolume {
 		p.sandbox = box.Park()
@@ -144,6 +153,15 @@ func (s *Store) add(p parked) bool {
 		s.timer = time.AfterFunc(parkedFor, s.expire)
 	}
 	return true
+}
+
+func (s *Store) noteReader(key array) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.readers == nil || len(s.readers) == maxArrays {
+		s.readers = map[array]bool{}
+	}
+	s.readers[key] = true
 }
 
 func (s *Store) noteMiss(key array) {

@@ -39,9 +39,6 @@ func newHost(t *testing.T) *host {
 	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
 		t.Skip("needs root")
 	}
-	if !canResetPeak() {
-		t.Skip("cgroup v2 cannot reset memory.peak before Linux 6.12")
-	}
 	runtime, err := sandbox.New(sandbox.Config{CgroupParent: fmt.Sprint("test-reuse-", os.Getpid())})
 	if err != nil {
 		t.Fatal(err)
@@ -54,14 +51,6 @@ func newHost(t *testing.T) *host {
 		}
 	})
 	return h
-}
-
-func canResetPeak() bool {
-	var major, minor int
-	release, _ := os.ReadFile("/proc/sys/kernel/osrelease")
-	_, _ = fmt.Sscanf(string(release), "%d.%d", &major, &minor)
-	_, err := os.Stat("/sys/fs/cgroup/memory/memory.usage_in_bytes")
-	return err == nil || major > 6 || major == 6 && minor >= 12
 }
 
 // run reports whether the attempt got a parked sandbox.
@@ -106,6 +95,9 @@ func TestSandboxGoesOnlyToItsArray(t *testing.T) {
 		"a lone task":       func(a *attempt.Attempt) { a.Spec.Element = nil },
 		"a batch":           func(a *attempt.Attempt) { a.Spec.Shape.BatchSize = 2 },
 		"--batch 1":         func(a *attempt.Attempt) { a.Spec.Shape.Unbatched = true },
+		"a second attempt":  func(a *attempt.Attempt) { a.Key.Attempt = 2 },
+		"--on-lost fail":    func(a *attempt.Attempt) { a.Spec.Shape.OnLost = fsm.OnLostFail },
+		"--resume":          func(a *attempt.Attempt) { a.Spec.Resume = true },
 		"a task on gVisor":  func(a *attempt.Attempt) { a.Spec.Runtime = fsm.RuntimeGVisor },
 	} {
 		h.settle()
@@ -113,6 +105,16 @@ func TestSandboxGoesOnlyToItsArray(t *testing.T) {
 		change(a)
 		if h.run(a, "true") {
 			t.Errorf("%s got the array's sandbox", name)
+		}
+	}
+}
+
+func TestArrayThatReadsItsTotalsGetsOnlyNewSandboxes(t *testing.T) {
+	h := newHost(t)
+	h.run(arrayTask(), "cat /sys/fs/cgroup/cpu.stat || cat /sys/fs/cgroup/cpu/cpu.stat")
+	for range 3 {
+		if a := arrayTask(); h.run(a, "true") || a.Sandbox.Reusable {
+			t.Fatal("a later task could have had to run twice")
 		}
 	}
 }

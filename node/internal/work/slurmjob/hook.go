@@ -183,7 +183,9 @@ func answer(a *attempt.Attempt, instance sandbox.Instance, question string) stri
 	if disk := a.Sandbox.Volume; disk != nil && a.Spec.DiskBytes > 0 && disk.Space().Full {
 		limits = append(limits, "/tmp was full: ask for more with --tmp")
 	}
-	if reached.PIDsReached {
+	if reached.MaxPIDs > 0 {
+		limits = append(limits, fmt.Sprintf("the job reached the limit of %d processes and threads that its node allows one job", reached.MaxPIDs))
+	} else if reached.PIDsReached {
 		limits = append(limits, fmt.Sprintf("the job reached its limit of %d processes and threads, which grows with its CPUs", a.Spec.PIDs))
 	}
 	return strings.Join(limits, "; ")
