@@ -38,6 +38,17 @@ func (h *Host) AccountPaths(account *fsm.HostAccount) (offered []fsm.PathAccess)
 	return offered
 }
 
+// Paths returns all that the configuration offers, to any task or to accounts. h may be nil.
+func (h *Host) Paths() (paths []string) {
+	if h == nil {
+		return nil
+	}
+	for _, p := range slices.Concat(h.paths, h.accounts.paths, h.accounts.homes) {
+		paths = append(paths, p.path)
+	}
+	return paths
+}
+
 // topDirectories makes no call into the file systems that are mounted on them.
 func topDirectories() (dirs []string) {
 	entries, _ := os.ReadDir("/") // a node that cannot list it offers none

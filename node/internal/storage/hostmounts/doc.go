@@ -7,6 +7,7 @@
 //
 // An attempt is also postponed if its host lacks a mount's source or the working directory, and
 // another node has them. A server asks the nodes, because workers do not call each other.
+// So is one whose share is not mounted: see expected.
 //
 // At most one probe is in flight for each mount of the host, whatever paths the tasks name,
 // and at most maxProbes in each of the two Probers. A stuck one outlives the node. Each running attempt with

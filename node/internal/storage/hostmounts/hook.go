@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -25,11 +26,13 @@ var awaitPace = poll.Pace{Min: 100 * time.Millisecond}
 // Feature is a node's Prober.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Prober, error) {
 	p := newProber(h.Outcomes)
+	p.expected = &expected{fstab: "/etc/fstab", record: filepath.Join(h.DataDir, recordFile), outcomes: h.Outcomes}
 	h.RPC.Handle(methodHasPaths, p.answerHasPaths)
+	h.Go(func(ctx context.Context) { p.expected.run(ctx, func() []string { return h.Offer().Files.Paths() }) })
 	return p, nil
 })
 
-// Hook waits for an attempt's host mounts to respond, postpones it if only other nodes have
+// Hook waits for an attempt's host mounts to respond, postpones it if they are not mounted or only other nodes have
 // them, and watches those of one that starts.
 func Hook(ctx context.Context, a *attempt.Attempt) error {
 	if a.Host == nil || len(a.Spec.Mounts) == 0 {
@@ -37,6 +40,9 @@ func Hook(ctx context.Context, a *attempt.Attempt) error {
 	}
 	p := Feature.Of(a.Host)
 	mounts := hostMounts()
+	if _, err := p.expected.require(hostPaths(a.Spec), mounts); err != nil {
+		return err
+	}
 	for _, granted := range a.Spec.Mounts {
 		share := a.Depend(client.WaitMount, granted.Source)
 		err := awaitPace.Until(ctx, func() error {

@@ -43,6 +43,7 @@ type mount struct {
 type Prober struct {
 	outcomes *outcome.Tracker
 	touch    func(path string) (missing bool) // may hang
+	expected *expected                        // nil in that of Submounts
 
 	mu       sync.Mutex
 	inFlight map[mount]*probe

@@ -22,11 +22,15 @@ type submountProber struct {
 	turns chan struct{} // so that healthy probes alone never reach maxProbes
 }
 
-// SubmountHook tells a sandbox with a host account which file systems it must not touch.
+// SubmountHook tells a sandbox with a host account which file systems it must not touch, or postpones it if an offered one is not mounted.
 // It follows the hook that gives an attempt its account.
 func SubmountHook(ctx context.Context, a *attempt.Attempt) error {
 	if account := a.Sandbox.Account; account != nil && len(a.Sandbox.Mounts)+len(account.Offered) > 0 {
-		account.Unresponsive = Submounts.Of(a.Host).toAvoid(ctx, &a.Sandbox, hostMounts())
+		mounts := hostMounts()
+		if err := Feature.Of(a.Host).expected.guardOffers(&a.Sandbox, a.Host.Offer().Files.Paths(), mounts); err != nil {
+			return err
+		}
+		account.Unresponsive = Submounts.Of(a.Host).toAvoid(ctx, &a.Sandbox, mounts)
 	}
 	return ctx.Err()
 }

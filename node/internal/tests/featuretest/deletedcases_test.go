@@ -116,6 +116,7 @@ var fileCases = map[string]storeCase{
 	"deploy-succeeding": ofTheCluster, "replaced": ofTheCluster, "predecessor-uids": ofTheCluster, "predecessor-namespaces": ofTheCluster,
 	"deploy-unverified": ofTheCluster, "quarantined": ofTheCluster, "join.lock": ofTheCluster, "peers.json": ofTheCluster, "removed-servers": ofTheCluster,
 	"config.yaml": ofTheCluster, "copying-files": ofTheCluster, "holdfast.sock": ofTheCluster, "uid-holders.json": ofTheCluster,
+	"mount-points": ofTheCluster,
 }
 
 // dataDirUsers has, for each package of node/internal that uses Host.DataDir, the entries that it writes.
@@ -123,6 +124,7 @@ var dataDirUsers = map[string][]string{
 	"backups": {"backups", "backups.mounted", "backups-content.mounted"}, "blobs": {"blobs", "blob-cache"}, "events": {"events"},
 	"images": {"images", "image-downloads"}, "workcopy": {"workspaces"}, "workspace": {"agents", "memory"},
 	"hostgroups": {"uid-holders.json"},
+	"hostmounts": {"mount-points"},
 	"grade":      nil, // a temporary CA
 	"workdir":    nil, // files without a name
 }
