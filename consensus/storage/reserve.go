@@ -1,8 +1,10 @@
 package storage
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -41,9 +43,9 @@ func (r reserve) give() bool {
 	return syncDir(filepath.Dir(r.path)) == nil
 }
 
-// keep makes the reserve if it is missing and there is much more room than that.
+// keep makes the reserve if it is missing or hollow, and there is much more room than that.
 func (r reserve) keep() {
-	if _, err := os.Lstat(r.path); !errors.Is(err, os.ErrNotExist) {
+	if r.holdsRoom() {
 		return
 	}
 	var fs unix.Statfs_t
@@ -57,14 +59,29 @@ func (r reserve) keep() {
 }
 
 func (r reserve) make() error {
-	f, err := os.OpenFile(r.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL|unix.O_CLOEXEC, fileMode)
+	f, err := os.OpenFile(r.path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|unix.O_CLOEXEC, fileMode)
 	if err != nil {
 		return err
 	}
 	for err = unix.EINTR; errors.Is(err, unix.EINTR); {
-		err = unix.Fallocate(int(f.Fd()), 0, 0, reserveBytes)
+		err = fallocate(int(f.Fd()), 0, 0, reserveBytes)
+	}
+	if errors.Is(err, unix.EOPNOTSUPP) || err == nil && !r.holdsRoom() {
+		// ZFS only checks that there is room, and would compress zeros away.
+		if _, err = io.CopyN(f, rand.Reader, reserveBytes); err == nil {
+			err = f.Sync()
+		}
 	}
 	return errors.Join(err, f.Close())
+}
+
+// fallocate is replaced by tests.
+var fallocate = unix.Fallocate
+
+// holdsRoom is false for a file that is missing, or mostly a hole.
+func (r reserve) holdsRoom() bool {
+	var st unix.Stat_t
+	return unix.Lstat(r.path, &st) == nil && st.Blocks*512 >= reserveBytes*7/8
 }
 
 // openBackend opens the log, on a full disk with the room that was kept for that.

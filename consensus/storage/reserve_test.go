@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
@@ -103,6 +105,24 @@ func TestStartOnAFullDisk(t *testing.T) {
 		t.Errorf("no new reserve: %v", err)
 	}
 	must(t, s.Close())
+}
+
+func TestReserveIsRealWhereFallocateReservesNothing(t *testing.T) {
+	defer func(real func(int, uint32, int64, int64) error) { fallocate = real }(fallocate)
+	for name, fake := range map[string]func(fd int, _ uint32, _, size int64) error{
+		"ZFS":       func(fd int, _ uint32, _, size int64) error { return syscall.Ftruncate(fd, size) },
+		"older ZFS": func(int, uint32, int64, int64) error { return syscall.EOPNOTSUPP },
+	} {
+		fallocate = fake
+		r := reserve{path: filepath.Join(t.TempDir(), reserveFile), log: hclog.NewNullLogger()}
+		must(t, os.WriteFile(r.path, nil, 0o600))
+		must(t, os.Truncate(r.path, reserveBytes)) // as an earlier start has left it
+		r.keep()
+		content, err := os.ReadFile(r.path)
+		if zeros := bytes.Count(content, []byte{0}); err != nil || len(content) != reserveBytes || zeros > reserveBytes/100 {
+			t.Errorf("%s: %d of %d bytes are zeros (%v)", name, zeros, len(content), err)
+		}
+	}
 }
 
 func TestStartWithoutAReserveSaysWhatToDo(t *testing.T) {
