@@ -77,6 +77,21 @@ func (cfg Config) UserIDs() IDRange {
 	return IDRange{First: uint32(base), Last: uint32(base + count - 1)}
 }
 
+// Beside returns cfg with other default user IDs if those overlap a range. Configured ones stay.
+func (cfg Config) Beside(other IDRange) Config {
+	if cfg.UIDBase != 0 || cfg.UIDCount != 0 {
+		return cfg
+	}
+	cfg.UIDBase, cfg.UIDCount = cfg.uidRange()
+	for range defaultUIDSlots {
+		if own := cfg.UserIDs(); own.First > other.Last || other.First > own.Last {
+			break
+		}
+		cfg.UIDBase = defaultUIDStart + (cfg.UIDBase-defaultUIDStart+defaultUIDCount)%(defaultUIDSlots*defaultUIDCount)
+	}
+	return cfg
+}
+
 func (cfg Config) uidRange() (base, count int) {
 	if cfg.UIDBase != 0 || cfg.UIDCount != 0 {
 		return cfg.UIDBase, cfg.UIDCount

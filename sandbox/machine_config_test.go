@@ -52,6 +52,17 @@ func TestNodesOfOneMachineGetSeparateUserIDs(t *testing.T) {
 	}
 }
 
+func TestDefaultUserIDsAvoidARange(t *testing.T) {
+	cfg := Config{CgroupParent: "a"}
+	own := cfg.UserIDs()
+	const lastDefault = defaultUIDStart + defaultUIDSlots*defaultUIDCount - 1
+	for other, want := range map[IDRange]uint32{{1000, 2000}: own.First, own: own.Last + 1, {own.Last, lastDefault}: defaultUIDStart} {
+		if got := cfg.Beside(other).UserIDs(); got.First != want || got.size() != own.size() {
+			t.Errorf("beside %v: %v", other, got)
+		}
+	}
+}
+
 func TestRangesThatShareAnIDAreMerged(t *testing.T) {
 	m, err := newIDMap(Config{UIDBase: 1000, UIDCount: 10}, []IDRange{{20, 30}, {10, 20}, {12, 13}, {40, 50}, {41, 42}})
 	if want := []IDRange{{10, 30}, {40, 50}}; err != nil || !slices.Equal(m.extra, want) {

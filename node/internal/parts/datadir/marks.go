@@ -53,24 +53,26 @@ func (f Dir) SavePredecessor(ids *sandbox.IDRange) error {
 	return WritePrivate(f.predecessorFile(), text)
 }
 
-// CheckBesidePredecessor refuses user IDs with which two tenants' sandboxes could run as the same user.
-func (f Dir) CheckBesidePredecessor(own sandbox.IDRange) error {
+// BesidePredecessor keeps two tenants' sandboxes from running as the same user. It moves
+// default user IDs away from those of the replaced node, and refuses configured ones.
+func (f Dir) BesidePredecessor(cfg sandbox.Config) (sandbox.Config, error) {
 	var other sandbox.IDRange
 	text, err := os.ReadFile(f.predecessorFile())
 	if errors.Is(err, os.ErrNotExist) {
-		return nil
+		return cfg, nil
 	}
 	if err == nil {
 		err = json.Unmarshal(text, &other)
 	}
 	if err != nil {
-		return fmt.Errorf("read the user IDs of the node that this one replaces: %w", err)
+		return cfg, fmt.Errorf("read the user IDs of the node that this one replaces: %w", err)
 	}
-	if own.First <= other.Last && other.First <= own.Last {
-		return fmt.Errorf("configuration: the node that this one replaces runs its sandboxes under the user IDs %d to %d too: "+
+	cfg = cfg.Beside(other)
+	if own := cfg.UserIDs(); own.First <= other.Last && other.First <= own.Last {
+		return cfg, fmt.Errorf("configuration: the node that this one replaces runs its sandboxes under the user IDs %d to %d too: "+
 			"set sandbox.uid_base and uid_count to another range, or delete %s if that node has left", other.First, other.Last, f.predecessorFile())
 	}
-	return nil
+	return cfg, nil
 }
 
 // inheritedFile has the key namespaces of the node that this one has replaced, one name in each line.

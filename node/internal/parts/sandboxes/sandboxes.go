@@ -55,6 +55,7 @@ type Sandboxes struct {
 
 	cfg       Config
 	hostUsers []sandbox.User // that the sandboxes can act as
+	userIDs   sandbox.IDRange
 	probes    probes
 	parked    reuse.Store
 	proved    chan struct{}
@@ -65,11 +66,11 @@ type Sandboxes struct {
 // it may lack nevertheless, the configuration names one by one. Call Close also after an error.
 func Open(cfg Config) (*Sandboxes, error) {
 	s := &Sandboxes{cfg: cfg, proved: make(chan struct{})}
-	settings := s.settings()
-	if err := datadir.Dir(s.config().Data).CheckBesidePredecessor(settings.UserIDs()); err != nil {
+	settings, err := datadir.Dir(s.config().Data).BesidePredecessor(s.settings())
+	if err != nil {
 		return s, err
 	}
-	s.hostUsers = settings.HostUsers
+	s.hostUsers, s.userIDs = settings.HostUsers, settings.UserIDs()
 	rt, err := sandbox.New(settings)
 	if err != nil {
 		return s, fmt.Errorf("prepare sandboxes: %w", err)
@@ -136,7 +137,7 @@ func (s *Sandboxes) Proved() <-chan struct{} { return s.proved }
 func (s *Sandboxes) Isolates() bool { return s.isolates.Load() }
 
 // UserIDs are those under which the sandboxes run.
-func (s *Sandboxes) UserIDs() sandbox.IDRange { return s.settings().UserIDs() }
+func (s *Sandboxes) UserIDs() sandbox.IDRange { return s.userIDs }
 
 func (s *Sandboxes) config() *config.Config { return &s.cfg.Offer().Config }
 
