@@ -91,7 +91,7 @@ func (s *step) shareAmongTasks(env, node environ) {
 	} else {
 		cpus = max(1, number(node["SLURM_CPUS_ON_NODE"])/max(tasks, s.jobTasksOnNode(node)))
 	}
-	heaps := map[string]string{"JAVA_TOOL_OPTIONS": "-XX:MaxRAM=", "NODE_OPTIONS": "--max-old-space-size=", "GOMEMLIMIT": ""}
+	heaps := map[string]string{"JAVA_TOOL_OPTIONS": "-XX:ErgoHeapSizeLimit=", "NODE_OPTIONS": "--max-old-space-size=", "GOMEMLIMIT": ""}
 	maps.DeleteFunc(heaps, func(name, _ string) bool { return env[name] != node[name] })
 	env.limitThreads(cpus, node)
 	for name, option := range heaps {

@@ -40,7 +40,7 @@ func TestTasksShareDefaultsAndPassOnNone(t *testing.T) {
 	node := environ{
 		"SLURM_CPUS_ON_NODE": "4", "SLURM_PROCID": "0", "SLURM_LOCALID": "0", "SLURM_GTIDS": "0", "SLURM_TASKS_PER_NODE": "1", "https_proxy": "proxy",
 		"SLURM_NODEID": "0", "SLURM_NNODES": "1", "SLURM_JOB_NUM_NODES": "1",
-		"OMP_NUM_THREADS": "4", "GOMAXPROCS": "4", "GOMEMLIMIT": "80MiB", "JAVA_TOOL_OPTIONS": "-XX:MaxRAM=100m -XX:ActiveProcessorCount=4",
+		"OMP_NUM_THREADS": "4", "GOMAXPROCS": "4", "GOMEMLIMIT": "80MiB", "JAVA_TOOL_OPTIONS": "-XX:ErgoHeapSizeLimit=100m -XX:ActiveProcessorCount=4",
 	}
 	s, err := stepOf("-n2 a")
 	if err != nil {
@@ -48,7 +48,7 @@ func TestTasksShareDefaultsAndPassOnNone(t *testing.T) {
 	}
 	env := s.rankEnviron(1, s.environ(0, node.withSubmitters([]string{"GOMAXPROCS=3", "SLURM_ROUND=1", "PATH=/bin"}), node))
 	got := fmt.Sprintln(env["OMP_NUM_THREADS"], env["GOMAXPROCS"], env["GOMEMLIMIT"], env["JAVA_TOOL_OPTIONS"])
-	if want := "2 3 40MiB -XX:MaxRAM=50m -XX:ActiveProcessorCount=2\n"; got != want {
+	if want := "2 3 40MiB -XX:ErgoHeapSizeLimit=50m -XX:ActiveProcessorCount=2\n"; got != want {
 		t.Errorf("a task has %q, want %q", got, want)
 	}
 	env.keepRankInContainers()

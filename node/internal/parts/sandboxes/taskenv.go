@@ -54,7 +54,8 @@ func runtimeLimitEnv(native bool, memoryBytes, cpuMillis int64) []string {
 		nodeOptions += " --require=" + sandbox.NodePreload
 	}
 	return []string{
-		fmt.Sprintf("JAVA_TOOL_OPTIONS=-XX:MaxRAM=%dm -XX:MaxRAMPercentage=60.0 -XX:ActiveProcessorCount=%d", mib, cpus),
+		// Some JVMs miss the cgroup, and JDK 26 deprecates MaxRAM. Unlike -Xmx, this yields to a larger -Xms.
+		fmt.Sprintf("JAVA_TOOL_OPTIONS=-XX:ErgoHeapSizeLimit=%dm -XX:MaxRAMPercentage=60.0 -XX:ActiveProcessorCount=%d", mib*3/5, cpus),
 		nodeOptions,
 		fmt.Sprintf("GOMAXPROCS=%d", cpus),
 		fmt.Sprintf("GOMEMLIMIT=%dMiB", mib*4/5),
