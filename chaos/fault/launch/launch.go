@@ -87,6 +87,7 @@ func become(text string) error {
 			return err
 		}
 	}
+	unix.Umask(0o077) // as in the shipped units
 	return fmt.Errorf("%s: %w", o.Path, syscall.Exec(o.Path, o.Args, os.Environ()))
 }
 
