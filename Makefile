@@ -25,6 +25,8 @@ GORACE      ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=67108864
 TOOLEXEC    ?= "$(CURDIR)/.ci/toolexec"
 # An emulated processor takes ten times as long: by default, what cgroups are for.
 V2FLAGS     ?= -test.v $$($(PLAN) v2 | sed -n 's/^-/-test./p')
+# Debian 12's Linux 6.1 cannot reset a peak of memory, and its 6.12 counts refused forks in another cgroup.
+V2KERNELS   ?= linux-image-amd64 linux-image-6.12-amd64
 
 .DEFAULT_GOAL := help
 
@@ -145,9 +147,9 @@ interop-ci: deps build ## Run one short case each with E2B's SDK, Snakemake and 
 	@CGO_ENABLED=0 TEST_FILE=quick_interop_test.go TEST_RUNNER='.ci/suite $@' .ci/interop -timeout 10m $(TESTFLAGS)
 
 .PHONY: test-v2
-test-v2: build gvisor ## Run the sandbox's tests in a virtual machine with cgroup v2 (all of them: V2FLAGS=)
+test-v2: build gvisor ## Run the sandbox's tests on cgroup v2, in virtual machines with Linux 6.1 and 6.12 (all of them: V2FLAGS=)
 	CGO_ENABLED=0 $(GO) test -c -trimpath -tags gvisor,vm -o bin/v2/ ./sandbox ./sandbox/cgroup ./sandbox/guest ./sandbox/internal/...
-	.ci/vm .ci/v2 $(V2FLAGS)
+	for kernel in $(V2KERNELS); do VM_KERNEL=$$kernel .ci/vm .ci/v2 $(V2FLAGS) || exit; done
 
 .PHONY: test-arm64
 test-arm64: ## Run the self-test, a task, a Slurm job and a workspace in an emulated arm64 machine
