@@ -100,7 +100,10 @@ var tokenSecrets = lazyregexp.New(`(hf_[a-z2-7]{10}_|hfj_)[a-z2-7]+`)
 // HideTokens removes the secret part of the cluster's tokens from a text.
 func HideTokens(text string) string { return tokenSecrets().ReplaceAllString(text, "$1...") }
 
+// digestInPath matches the digest of a blob, with which a reader of the log could download it.
+var digestInPath = lazyregexp.New(`(/[0-9a-f]{12})[0-9a-f]{52}`)
+
 func redact(target string) string {
-	target = HideTokens(target)
+	target = digestInPath().ReplaceAllString(HideTokens(target), "$1...")
 	return target[:min(len(target), MaxDeniedTarget)]
 }

@@ -66,7 +66,7 @@ func (p Part) open(dst []byte, sealed io.Reader) ([]byte, error) {
 		return nil, err
 	}
 	if n, err := s2.DecodedLen(buf.Bytes()); err != nil || int64(n) != p.Size {
-		return nil, fmt.Errorf("chunk %s does not expand to %d bytes", p.Digest, p.Size)
+		return nil, fmt.Errorf("chunk %.12s does not expand to %d bytes", p.Digest, p.Size)
 	}
 	return s2.Decode(dst, buf.Bytes())
 }

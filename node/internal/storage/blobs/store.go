@@ -10,6 +10,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -135,6 +136,9 @@ func (s *Store) Stat(ctx context.Context, namespace, digest string) (fsm.Blob, e
 			return b, err
 		}
 		b, r = fsm.FindBlob(s.host.State, namespace, digest)
+	}
+	if r.Code != fsm.OK && fsm.ValidDigest(digest) { // viewers may see this, and the content may be uploaded again
+		r.Detail = strings.ReplaceAll(r.Detail, digest, digest[:12]+"...")
 	}
 	return b, r.Err()
 }

@@ -1,10 +1,7 @@
 package workdir
 
 import (
-	"bytes"
 	"context"
-	"fmt"
-	"strings"
 	"time"
 
 	"holdfast/fsm"
@@ -38,18 +35,11 @@ func MissingContent(h *feature.Host, task *fsm.TaskView) string {
 	if fsm.AwaitedChunks.Len(h.State) == 0 {
 		return ""
 	}
-	key := newAwaitCheck(h).awaitedBlob(task)
-	if key == "" {
+	if newAwaitCheck(h).awaitedBlob(task) == "" {
 		return ""
 	}
-	// Viewers see this, so it has only a digest that the spec shows them anyway.
-	_, digest, _ := strings.Cut(key, "/")
-	var spec fsm.Spec
-	isSave := fsm.Unmarshal(task.SpecBytes, &spec) == nil && spec.Save != nil && spec.Save.Blob == digest
-	if isSave || !bytes.Contains(task.SpecBytes, []byte(digest)) {
-		return "its content has been missing since a restore: run 'holdfast backup restore --content-only'"
-	}
-	return fmt.Sprintf("its content (blob %s) has been missing since a restore: run 'holdfast backup restore --content-only', or upload it again", key)
+	// Viewers see this, so it has no digest.
+	return "its content has been missing since a restore: run 'holdfast backup restore --content-only', or upload it again"
 }
 
 // awaitCheck looks for missing content, and checks each blob once.

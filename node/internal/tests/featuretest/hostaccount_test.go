@@ -161,7 +161,7 @@ func (lab *accountLab) testOthers(t *testing.T) {
 	plain := client.TaskSpec{Command: []string{"true"}, Inputs: upload("true")}
 	first := finished(lab.ada.SubmitJob(ctx, client.JobSpec{Steps: []client.StepSpec{{TaskSpec: plain}}}))
 	replace := client.JobRerun{All: true, Inputs: upload("cat ~/out")}
-	finished(operator.RerunJob(ctx, first, replace))
+	finished(lab.Admin.RerunJob(ctx, first, replace))
 
 	spec := lab.spec("sh run.sh")
 	spec.Inputs = plain.Inputs

@@ -131,7 +131,7 @@ func (f *filler) run(ctx context.Context, id fsm.JobID) {
 
 // ownerOf returns a caller without roles for an owner who has lost access. The job goes on, but reuses no other.
 func (f *filler) ownerOf(j *fsm.Job) *pipeline.Caller {
-	owner, err := resolveOwner(f.host, fsm.Schedule{Owner: j.Owner, Plan: j.Plan, CreatedAt: j.SubmittedAt})
+	owner, err := ScheduleOwner(f.host, fsm.Schedule{Owner: j.Owner, Plan: j.Plan, CreatedAt: j.SubmittedAt})
 	if err != nil {
 		owner = &pipeline.Caller{Principal: j.Owner, Role: fsm.RoleNone}
 	}

@@ -116,7 +116,7 @@ func fire(ctx context.Context, h *feature.Host, admit Admit, repin Repin, s fsm.
 	if err != nil {
 		return err
 	}
-	owner, err := resolveOwner(h, s)
+	owner, err := ScheduleOwner(h, s)
 	if err != nil {
 		f.Skip = fmt.Sprintf("its owner %s has lost access: %v", s.Owner, err)
 	}
@@ -153,9 +153,9 @@ func fire(ctx context.Context, h *feature.Host, admit Admit, repin Repin, s fsm.
 	return nil
 }
 
-// resolveOwner returns a schedule's owner with the roles that it holds now. A new MFA
+// ScheduleOwner returns a schedule's owner with the roles that it holds now. A new MFA
 // requirement restricts the owner's sessions, and does not stop their schedules.
-func resolveOwner(h *feature.Host, s fsm.Schedule) (*pipeline.Caller, error) {
+func ScheduleOwner(h *feature.Host, s fsm.Schedule) (*pipeline.Caller, error) {
 	c := &pipeline.Caller{Principal: s.Owner, Role: fsm.RoleNone}
 	if c.Requested = s.Plan.Namespace; s.Confined {
 		c.Confined = c.Requested

@@ -256,7 +256,7 @@ func FuzzSubmission(f *testing.F) {
 			t.Fatalf("%q: %v %+v", in, err, a)
 		}
 		v, _ := state.Task(1)
-		if _, err := ShowTask(v, true); err != nil {
+		if _, err := ShowTask(new(pipeline.Caller), v, true); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -277,7 +277,7 @@ func TestSecretsAreNeverShown(t *testing.T) {
 	if len(spec.Secrets) != 2 || spec.Secrets[0].Name != "a" || string(spec.Secrets[1].Value) != value {
 		t.Errorf("%+v", spec.Secrets)
 	}
-	task, err := ShowTask(&fsm.TaskView{ID: 1, SpecBytes: sub.Spec}, true)
+	task, err := ShowTask(new(pipeline.Caller), &fsm.TaskView{ID: 1, SpecBytes: sub.Spec}, true)
 	if err != nil {
 		t.Fatal(err)
 	}

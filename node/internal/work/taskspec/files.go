@@ -76,7 +76,9 @@ func ConvertFiles(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	if spec.DiskBytes = t.DiskBytes; t.DiskBytes != 0 && t.DiskBytes < MinDiskBytes {
 		f.Add("disk_bytes", "must be at least %d MiB", MinDiskBytes>>20)
 	}
-	if spec.StdinBlob = t.StdinBlob; t.StdinBlob != "" && (len(spec.Stdin) > 0 || !fsm.ValidDigest(t.StdinBlob)) {
+	if spec.StdinBlob = t.StdinBlob; t.StdinBlob == withheldContent {
+		f.Add("stdin_blob", withheldAdvice)
+	} else if t.StdinBlob != "" && (len(spec.Stdin) > 0 || !fsm.ValidDigest(t.StdinBlob)) {
 		f.Add("stdin_blob", "must be a blob's digest, and cannot be combined with stdin")
 	}
 	if workdir.Needed(spec) {
@@ -106,6 +108,8 @@ func ConvertInput(in client.Input, at string, f *problem.Faults) fsm.Input {
 		if out.Task, err = fsm.ParseTaskID(in.Task); err != nil {
 			f.Add(at+".task", "%s", err)
 		}
+	case in.Blob == withheldContent:
+		f.Add(at+".blob", withheldAdvice)
 	case in.URL == "" && !fsm.ValidDigest(in.Blob):
 		f.Add(at+".blob", "must be 64 lower-case hex digits")
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/pipeline"
 )
 
 func TestNewSpecFieldsHaveALevel(t *testing.T) {
@@ -52,7 +53,7 @@ func TestTaskWithUnknownFieldIsReadable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	task, err := ShowTask(&fsm.TaskView{State: fsm.Queued, SpecBytes: raw}, true)
+	task, err := ShowTask(new(pipeline.Caller), &fsm.TaskView{State: fsm.Queued, SpecBytes: raw}, true)
 	if err != nil || task.Name != "job" || task.Spec.Command[0] != "true" {
 		t.Fatalf("got %+v, %v", task, err)
 	}

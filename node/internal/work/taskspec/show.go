@@ -10,11 +10,12 @@ import (
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/lib/display"
 )
 
-// ShowTask turns the state's task into the API's. withSpec includes the spec.
-func ShowTask(v *fsm.TaskView, withSpec bool) (*client.Task, error) {
+// ShowTask turns the state's task into the API's, as a caller may see it. withSpec includes the spec.
+func ShowTask(c *pipeline.Caller, v *fsm.TaskView, withSpec bool) (*client.Task, error) {
 	var spec fsm.Spec
 	// A field of a newer release must not hide the task, or the page that it is on.
 	if err := fsm.Unmarshal(v.SpecBytes, &spec); err != nil && !errors.As(err, new(*cbor.UnknownFieldError)) {
@@ -29,7 +30,7 @@ func ShowTask(v *fsm.TaskView, withSpec bool) (*client.Task, error) {
 	showJob(&spec, t)
 	display.AddPreemptions(&t.Preemptions, v.Preemptions)
 	if withSpec {
-		t.Spec = Show(&spec)
+		t.Spec = ShowTo(c, v.Owner, &spec)
 	}
 	return t, nil
 }
@@ -104,7 +105,7 @@ func stdoutIncomplete(v *fsm.TaskView) bool {
 }
 
 // Show turns the state's spec back into the API's, with every default
-// spelled out: it says what the task gets.
+// spelled out: it says what the task gets. A response needs ShowTo.
 func Show(s *fsm.Spec) *client.TaskSpec {
 	priority := int(s.Shape.Priority)
 	t := &client.TaskSpec{

@@ -77,9 +77,9 @@ func (g DigestGuard) Check(digests ...string) error {
 		switch {
 		case b.Size <= emptyTarBytes:
 		case len(owners) == 0 && b.Withdrawn:
-			return pipeline.Errorf(client.CodeNotFound, "blob %s has been deleted: upload it again", digest)
+			return pipeline.Errorf(client.CodeNotFound, "blob %.12s has been deleted: upload it again", digest)
 		case len(owners) > 0 && !slices.ContainsFunc(owners, readable):
-			return pipeline.Errorf(client.CodeForbidden, "blob %s has the files of a volume that you may not read: ask its owner to share it", digest)
+			return pipeline.Errorf(client.CodeForbidden, "blob %.12s has the files of a volume that you may not read: ask its owner to share it", digest)
 		default:
 			g.noteRead(owners)
 			g.pipe.NoteSharedRead(g.caller, g.saveAction, g.saves()[digest])

@@ -213,7 +213,7 @@ func (b *backupRoutes) restoreChunk(ctx context.Context, c *core.Call, in *chunk
 }
 
 func (b *backupRoutes) receiveChunk(ctx context.Context, c *core.Call, in *chunkInput, store func(ctx context.Context, namespace, digest string, data []byte) error) (*core.Written, error) {
-	c.Target = fmt.Sprintf("%.64s/%.64s", in.Owner, in.Digest)
+	c.Target = fmt.Sprintf("%.64s/%.12s", in.Owner, in.Digest)
 	release, err := takeTurn(ctx, b.slots)
 	if err != nil {
 		return nil, err

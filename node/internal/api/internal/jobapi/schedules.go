@@ -52,7 +52,7 @@ func (s *Routes) registerSchedules(server *core.Server) {
 	}, s.updateSchedule)
 	core.Register(server, core.Operation{
 		ID: "run-schedule", Access: forJobOwner, Namespaced: true, Method: http.MethodPost, Path: "/v1/schedules/{name}/run", Tag: "schedules",
-		Summary: "Submit a schedule's job now", Description: "The job belongs to the caller, and the next tick stays. Also requires submit-task.", Mutation: true, Problems: jobStartProblems,
+		Summary: "Submit a schedule's job now", Description: "The job belongs to the caller, unless it has inputs that only the schedule's owner may read. The next tick stays. Also requires submit-task.", Mutation: true, Problems: jobStartProblems,
 	}, s.runSchedule)
 	server.Host.Lead(jobs.ScheduleDuty(server.Host, s.manager.AdmitTick, s.manager.Repin))
 }
@@ -237,15 +237,19 @@ func (s *Routes) runSchedule(ctx context.Context, c *core.Call, in *core.NameInp
 	if p := s.manager.Readmit(c.Caller, row.Plan.Steps); p != nil {
 		return nil, p
 	}
+	owner, err := s.manager.OwnerOfRun(c.Caller, row)
+	if err != nil {
+		return nil, err
+	}
 	id, err := s.ChangeID(c, in.Key, row.Ref())
 	if err != nil {
 		return nil, err
 	}
-	result, index, err := s.ProposeAs(ctx, c, id, fsm.CmdRunSchedule, row.Ref())
+	result, index, err := s.ProposeAs(ctx, &core.Call{Caller: owner}, id, fsm.CmdRunSchedule, row.Ref())
 	if err != nil {
 		return nil, err
 	}
 	c.Target = fsm.JobID(result.First).String()
-	s.logCommands(c, client.EventCommandSubmitted, &fsm.Job{ID: fsm.JobID(result.First), Owner: c.Principal, Plan: row.Plan})
+	s.logCommands(c, client.EventCommandSubmitted, &fsm.Job{ID: fsm.JobID(result.First), Owner: owner.Principal, Plan: row.Plan})
 	return s.changedJob(ctx, c, index)
 }

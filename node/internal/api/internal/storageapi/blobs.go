@@ -98,7 +98,7 @@ func (b *blobRoutes) admit(ctx context.Context, c *core.Call, digest, ticket str
 	if !fsm.ValidDigest(digest) {
 		return nil, problem.New(client.CodeInvalid, "a digest is 64 lower-case hex digits")
 	}
-	c.Target = digest
+	c.Target = digest[:12] // with all of it, readers of the audit log could download the blob
 	if !b.blobs.ValidTicket(ticket, c.Principal, digest) {
 		if err := b.countFileOperation(ctx, c); err != nil {
 			return nil, err

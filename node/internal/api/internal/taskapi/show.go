@@ -4,13 +4,14 @@ import (
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/api/internal/core"
+	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/security/owners"
 	"holdfast/node/internal/work/taskspec"
 )
 
 // show returns a task as a caller may see it.
 func (s *Routes) show(c *core.Call, v *fsm.TaskView, withSpec bool) (*client.Task, error) {
-	t, err := showTask(s.state, v, withSpec)
+	t, err := showTask(s.state, c.Caller, v, withSpec)
 	if err != nil {
 		return nil, err
 	}
@@ -19,8 +20,8 @@ func (s *Routes) show(c *core.Call, v *fsm.TaskView, withSpec bool) (*client.Tas
 }
 
 // showTask is taskspec.ShowTask with the variables and the names of secrets that a Slurm task leaves to its job.
-func showTask(r fsm.Reader, v *fsm.TaskView, withSpec bool) (*client.Task, error) {
-	t, err := taskspec.ShowTask(v, withSpec)
+func showTask(r fsm.Reader, c *pipeline.Caller, v *fsm.TaskView, withSpec bool) (*client.Task, error) {
+	t, err := taskspec.ShowTask(c, v, withSpec)
 	if err != nil || !withSpec || t.Spec.Slurm == nil {
 		return t, err
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/statetest"
 )
 
@@ -23,7 +24,7 @@ func TestSlurmElementShowsWhatItLeavesToItsJob(t *testing.T) {
 	state.Must(fsm.CmdSubmitJob, fsm.SubmitJob{Plan: fsm.JobPlan{Namespace: fsm.DefaultNamespace, Steps: steps}})
 	element := state.List(fsm.Filter{})[0]
 
-	shown, err := showTask(state, element, true)
+	shown, err := showTask(state, new(pipeline.Caller), element, true)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,8 +10,8 @@ import (
 	"holdfast/node/internal/work/taskspec"
 )
 
-// mayReplaceInputs keeps others from choosing what runs as a person's host account. An input
-// also reaches it through the outputs of another step, or of a job that it depends on.
+// mayReplaceInputs admits a job's owner and admins. Not even those choose what runs as another person's host
+// account, which an input also reaches through the outputs of another step, or of a job that it depends on.
 func mayReplaceInputs(view fsm.View, c *pipeline.Caller, j *fsm.Job) *problem.Error {
 	if c.Principal == j.Owner {
 		return nil
@@ -31,6 +31,9 @@ func mayReplaceInputs(view fsm.View, c *pipeline.Caller, j *fsm.Job) *problem.Er
 		if later.Owner != c.Principal && taskspec.UsesHostAccount(&later.Plan) {
 			return problem.New(client.CodeForbidden, "job %s depends on job %s and runs as a host account, so only %s may replace those inputs", later.ID, j.ID, j.Owner)
 		}
+	}
+	if !taskspec.MayReadInputs(c, j.Plan.Namespace, j.Owner) { // a new script could print the others
+		return problem.New(client.CodeForbidden, "only its owner %s or an admin may replace the inputs of job %s: retry it without them", j.Owner, j.ID)
 	}
 	return nil
 }

@@ -91,7 +91,7 @@ func (m *Manager) Records(ctx context.Context, c *pipeline.Caller, q RecordQuery
 		}
 		before := page.bytes
 		page.bytes += ShownBytes(&j) + len(j.Plan.Steps[0].Spec)
-		record := client.JobRecord{Job: m.Summary(j, page.running), Mine: j.Owner == c.Principal, Spec: *taskspec.Show(spec)}
+		record := client.JobRecord{Job: m.Summary(j, page.running), Mine: j.Owner == c.Principal, Spec: *taskspec.ShowTo(c, j.Owner, spec)}
 		if record.Steps[0].Tasks.Running < j.Steps[0].Active {
 			record.QueuedFor = cmp.Or(waiting.ForQuota(m.Host.State, &spec.Shape), waiting.ForWindow(m.Host.State, &spec.Shape))
 		}

@@ -167,6 +167,24 @@ func (m *Manager) AdmitTick(owner *pipeline.Caller, plan *fsm.JobPlan) (string, 
 	}
 }
 
+// OwnerOfRun returns whose job it is when a caller runs a schedule by hand. A job's owner can read its inputs,
+// so it is the caller's only if it has none, or the caller may read them anyway. Otherwise it is admitted as a tick is.
+func (m *Manager) OwnerOfRun(c *pipeline.Caller, row fsm.Schedule) (*pipeline.Caller, error) {
+	if taskspec.MayReadInputs(c, row.Plan.Namespace, row.Owner) || !taskspec.HasPrivateInputs(&row.Plan) {
+		return c, nil
+	}
+	const refused = "schedule %q has inputs, so it runs in the name of its owner %s, who cannot run it: %v; ask an admin to run or transfer it"
+	owner, err := jobs.ScheduleOwner(m.Host, row)
+	if err != nil {
+		return nil, problem.New(client.CodeForbidden, refused, row.Name, row.Owner, err)
+	}
+	refusal, err := m.AdmitTick(owner, &row.Plan)
+	if refusal != "" {
+		return nil, problem.New(client.CodeForbidden, refused, row.Name, row.Owner, refusal)
+	}
+	return owner, err
+}
+
 // ShowSchedule returns a schedule as lists show it.
 func (m *Manager) ShowSchedule(row fsm.Schedule) client.Schedule {
 	out := client.Schedule{
@@ -194,7 +212,7 @@ func (m *Manager) ScheduleDetails(c *pipeline.Caller, row fsm.Schedule) client.S
 	for _, step := range row.Plan.Steps {
 		shown := client.ScheduleStep{Name: step.Name, Tasks: step.Size()}
 		if seesSpecs {
-			shown.Spec = taskspec.Show(step.Template())
+			shown.Spec = taskspec.ShowTo(c, row.Owner, step.Template())
 		}
 		out.Steps = append(out.Steps, shown)
 	}
