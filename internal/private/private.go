@@ -1,5 +1,5 @@
-// Package private has the rule for files that look as if they should not be uploaded
-// unasked. Every viewer of a namespace can download its inputs.
+// Package private has the rules for files that should not reach others unasked: the list of
+// well-known stores of credentials, which are refused or left out, and a wider guess for warnings.
 package private
 
 import (
@@ -14,7 +14,6 @@ import (
 
 var (
 	credentialExtensions = []string{".token", ".key", ".pem"}
-	sshKeys              = []string{"id_rsa", "id_dsa", "id_ecdsa", "id_ed25519"}
 
 	// markers are hidden, but are in many projects and hold no credentials.
 	markers = []string{".dockerignore", ".DS_Store", ".editorconfig", ".gitattributes", ".gitignore", ".gitkeep", ".holdfastignore", ".snakemake_timestamp"}
@@ -23,7 +22,7 @@ var (
 // Name reports whether the last element of a path is hidden or usual for a credential.
 func Name(base string) bool {
 	hidden := strings.HasPrefix(base, ".") && !slices.Contains(markers, base)
-	return hidden || slices.Contains(credentialExtensions, path.Ext(base)) || slices.Contains(sshKeys, base)
+	return hidden || slices.Contains(credentialExtensions, path.Ext(base)) || slices.Contains(stores().SSHKeys, base)
 }
 
 // Rule judges the entries of one directory tree.
@@ -77,6 +76,11 @@ func List(names []string) string {
 		text += fmt.Sprintf(" and %d others", len(names)-shown)
 	}
 	return text
+}
+
+// Advice lists some credentials, and says how an ignore file decides about them.
+func Advice(names []string, ignoreFile string) string {
+	return fmt.Sprintf("%s: for each, add a line such as %q to %s to leave it out, or %q to include it", List(names), names[0], ignoreFile, "!"+names[0])
 }
 
 type finder struct {

@@ -20,19 +20,8 @@ import (
 // This file keeps the private files of home directories out of a commit, which the whole namespace can read.
 
 var (
-	// homeCredentials are written only in a home, so they also show one that is in an unusual place.
-	homeCredentials = []string{
-		".ssh/id_rsa", ".ssh/id_dsa", ".ssh/id_ecdsa", ".ssh/id_ed25519", ".git-credentials", ".netrc", ".pgpass", ".pypirc", ".my.cnf",
-		".aws/credentials", ".aws/sso/cache", ".azure/msal_token_cache.json", ".docker/config.json", ".kube/config", ".gnupg/private-keys-v1.d",
-		".config/gcloud/application_default_credentials.json", ".config/gcloud/credentials.db", ".config/gcloud/access_tokens.db",
-		".config/gcloud/legacy_credentials", ".config/gh/hosts.yml", ".config/git/credentials", ".config/containers/auth.json",
-		".config/rclone/rclone.conf", ".config/composer/auth.json", ".composer/auth.json", ".terraform.d/credentials.tfrc.json",
-		".cache/huggingface/token", ".cache/huggingface/stored_tokens", ".huggingface/token", ".kaggle/kaggle.json",
-		".cargo/credentials", ".cargo/credentials.toml", ".gem/credentials", ".claude/.credentials.json", ".codex/auth.json",
-	}
-	// packageTrees in a home hold installed programs, whose modes and sample keys tell nothing. So does any of packageDirs.
+	// packageTrees in a home hold installed programs, whose modes and sample keys tell nothing.
 	packageTrees = []string{".local/bin", ".local/include", ".local/lib", ".cargo/registry", "go/pkg/mod"}
-	packageDirs  = []string{"node_modules", "site-packages"}
 	// baseDirs are created for their owner alone, whatever goes into them.
 	baseDirs = []string{".cache", ".config", ".local", ".local/share"}
 )
@@ -162,7 +151,7 @@ func (f *homeFilter) judge(h *tar.Header) privacy {
 	switch {
 	case !hasContent || isNamed || strings.HasPrefix(path.Base(name), safetar.WhiteoutPrefix) || isInPackage(name, inHome):
 		return public
-	case isHomeCredential(name, othersCanRead), isInHome && (inHome == ".npmrc" || private.IsStore("/", inHome)):
+	case isHomeCredential(name, othersCanRead), isInHome && private.IsStore("/", inHome):
 		return credential
 	case isInHome && !isProgram && (!othersCanRead || f.privateDir != ""):
 		return ownerOnly
@@ -197,8 +186,7 @@ func (f *homeFilter) names(named, name string) bool {
 }
 
 func isInPackage(name, inHome string) bool {
-	return slices.ContainsFunc(packageTrees, func(tree string) bool { return blob.Within(inHome, tree) }) ||
-		slices.ContainsFunc(packageDirs, func(dir string) bool { return strings.Contains(name, "/"+dir+"/") })
+	return slices.ContainsFunc(packageTrees, func(tree string) bool { return blob.Within(inHome, tree) }) || private.InPackage(name)
 }
 
 // isHomeCredential reports whether a file is a credential of some home outside the system's own directories.
@@ -207,5 +195,5 @@ func isHomeCredential(name string, othersCanRead bool) bool {
 		return false
 	}
 	isLogin := path.Base(name) == ".npmrc" && !othersCanRead // a project has one too
-	return isLogin || slices.ContainsFunc(homeCredentials, func(known string) bool { return strings.Contains(name+"/", "/"+known+"/") })
+	return isLogin || private.IsHomeStore(name)
 }
