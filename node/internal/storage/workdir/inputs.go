@@ -1,6 +1,7 @@
 package workdir
 
 import (
+	"archive/tar"
 	"bytes"
 	"cmp"
 	"context"
@@ -311,15 +312,16 @@ func (l *layers) place(ctx context.Context, a *attempt.Attempt, root *os.Root, i
 	case in.Objects != nil:
 		return l.copies.start(a, root, in, replace)
 	}
-	return copyInput(ctx, a, root, in, replace)
+	return l.credentials.copyInput(ctx, a, root, in, replace)
 }
 
 // copyInput writes one input. It may replace files only if they were restored from a snapshot.
-func copyInput(ctx context.Context, a *attempt.Attempt, root *os.Root, in resolvedInput, replace bool) error {
+// done, if set, is told of each entry of an archive.
+func copyInput(ctx context.Context, a *attempt.Attempt, root *os.Root, in resolvedInput, replace bool, done func(*tar.Header)) error {
 	content := io.MultiReader(bytes.NewReader(in.Data), blobs.Feature.Of(a.Host).Fetch(ctx, a, in.Manifest))
 	switch {
 	case in.Input.Archive:
-		o := blob.ExtractOptions{MaxBytes: Bytes(a.Spec), Snapshot: in.Snapshot, Replace: replace}
+		o := blob.ExtractOptions{MaxBytes: Bytes(a.Spec), Snapshot: in.Snapshot, Replace: replace, Done: done}
 		if in.isCheckpoint {
 			selectOwnPart(&o, a.Spec.Shape.Gang)
 		}

@@ -47,7 +47,7 @@ func prepareOutput(root *os.Root, output string) error {
 
 // storeOutputs stores the outputs, even of a failed or cancelled command, and withholds
 // success unless they are durable. dir must stay open until the attempt is closed. Its inputs were placed between began and prepared.
-func storeOutputs(ctx context.Context, a *attempt.Attempt, dir *os.Root, maxBytes int64, began, prepared time.Time, exit *worker.Exit) {
+func storeOutputs(ctx context.Context, a *attempt.Attempt, dir *os.Root, maxBytes int64, credentials *inputCredentials, began, prepared time.Time, exit *worker.Exit) {
 	a.StopTimeout()
 	preempted := a.Preempted()
 	if preempted && !a.Spec.Resume {
@@ -56,6 +56,7 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, dir *os.Root, maxByte
 	removeKeyTable(dir, a.Spec)
 	files, missing := findOutputs(dir, a.Spec, maxBytes)
 	files.links.began = began
+	files.credentials = credentials.orNil()
 	mustBeComplete := succeeded(exit) && !preempted
 	for _, output := range missing {
 		if mustBeComplete && !slices.Contains(a.Spec.OptionalOutputs, output) {
@@ -88,10 +89,13 @@ type outputFiles struct {
 	maxBytes int64
 	links    *linkJudge
 
+	credentials *inputCredentials
+
 	gang    fsm.Gang
 	members blob.Source // see addMembers; nil without any
 
 	skipped, lost blob.Skipped // by the last read of them
+	withheld      []string     // likewise; the first of the credentials
 }
 
 func findOutputs(dir *os.Root, spec *fsm.Spec, maxBytes int64) (_ *outputFiles, missing []string) {
@@ -106,7 +110,7 @@ func findOutputs(dir *os.Root, spec *fsm.Spec, maxBytes int64) (_ *outputFiles, 
 
 // options are for one read of the files.
 func (o *outputFiles) options() blob.PackOptions {
-	o.skipped, o.lost = blob.Skipped{}, blob.Skipped{}
+	o.skipped, o.lost, o.withheld = blob.Skipped{}, blob.Skipped{}, nil
 	skip := func(err error) {
 		if loss := o.links.loss(err); loss != nil {
 			o.lost.Add(loss)
@@ -116,8 +120,22 @@ func (o *outputFiles) options() blob.PackOptions {
 	}
 	return blob.PackOptions{
 		Paths: o.found, MaxBytes: o.maxBytes, Unsafe: skip, Lost: o.lost.Add, Dirs: []string{Path},
-		Times: true, AnyName: true, Sparse: true, Portable: true, Ignore: o.inMemberDir, Rename: underMemberDir(o.gang),
+		Times: true, AnyName: true, Sparse: true, Portable: true, Ignore: o.leavesOut, Rename: underMemberDir(o.gang),
 	}
+}
+
+// leavesOut may be asked more than once about an entry.
+func (o *outputFiles) leavesOut(name string, isDir bool) bool {
+	if o.inMemberDir(name, isDir) {
+		return true
+	}
+	if isDir || o.credentials.find(o.dir, name) == "" {
+		return false
+	}
+	if len(o.withheld) <= withheldShown && !slices.Contains(o.withheld, name) {
+		o.withheld = append(o.withheld, name)
+	}
+	return true
 }
 
 // archive returns nil if there is nothing to store.
@@ -146,6 +164,9 @@ func (o *outputFiles) ownArchive(evenIfEmpty bool) blob.Source {
 
 // noteOmissions says what the last read has left out, and withholds success if that was data.
 func (o *outputFiles) noteOmissions(exit *worker.Exit) {
+	if len(o.withheld) > 0 {
+		addNote(exit, withheldNote(o.withheld))
+	}
 	switch {
 	case o.lost.Count > 0:
 		addNote(exit, "the outputs cannot keep "+o.lost.Names())

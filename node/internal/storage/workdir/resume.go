@@ -79,13 +79,23 @@ func placeCheckpoint(ctx context.Context, a *attempt.Attempt, root *os.Root, sha
 	if err != nil || checkpoint == nil {
 		return blobs.TransferFailure(err)
 	}
+	credentials := carried{}
+	defer credentials.close()
+	for _, dir := range append([]*os.Root{root}, shared.roots...) {
+		if err := credentials.add(shared.credentials.orNil(), dir, a.Spec); err != nil {
+			return err
+		}
+	}
 	// What the earlier attempt deleted from its outputs must not come back as an input.
 	for _, name := range outputsIn(root, a.Spec) {
 		err = errors.Join(err, root.RemoveAll(name))
 	}
 	if err == nil {
 		checkpoint.isCheckpoint = true
-		err = copyInput(ctx, a, root, *checkpoint, true)
+		err = copyInput(ctx, a, root, *checkpoint, true, nil)
+	}
+	if err == nil {
+		err = credentials.restore(root)
 	}
 	for _, layer := range shared.roots {
 		for _, name := range outputsIn(layer, a.Spec) {

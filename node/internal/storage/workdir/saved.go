@@ -27,7 +27,8 @@ func NewVolume(ctx context.Context, a *attempt.Attempt) (*sandbox.Volume, error)
 func FillCopy(ctx context.Context, a *attempt.Attempt, share ShareFunc, files *copystore.Copy, upper *os.Root) error {
 	began := time.Now()
 	overlay := files.Overlay()
-	if err := placeInputs(ctx, a, upper, true, &layers{share: share, copyAll: true}); err != nil {
+	credentials := watchCredentials(a.Spec)
+	if err := placeInputs(ctx, a, upper, true, &layers{share: share, copyAll: true, credentials: credentials}); err != nil {
 		return err
 	}
 	wanted := slices.Clone(a.Spec.Outputs)
@@ -54,7 +55,7 @@ func FillCopy(ctx context.Context, a *attempt.Attempt, share ShareFunc, files *c
 			return
 		}
 		a.Defer(func() { dir.Close() })
-		storeOutputs(ctx, a, dir, Bytes(a.Spec)+layerBytes, began, prepared, exit)
+		storeOutputs(ctx, a, dir, Bytes(a.Spec)+layerBytes, credentials, began, prepared, exit)
 	})
 	return nil
 }

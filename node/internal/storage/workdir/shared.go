@@ -47,6 +47,8 @@ type layers struct {
 
 	copies *objectCopies // set by placeInputs
 	keys   *keyTable     // placeInputs sets a plainKeyTable if it is nil
+
+	credentials *inputCredentials // of the copied inputs too
 }
 
 // noSpaceError is a disk that filled up while a layer was unpacked. The attempt is lost rather
@@ -103,6 +105,9 @@ func (l *layers) add(ctx context.Context, a *attempt.Attempt, in resolvedInput) 
 	}
 	l.bytes += size
 	a.Sandbox.VolumeLayers = append(a.Sandbox.VolumeLayers, dir)
+	if l.credentials.watches(in) {
+		l.credentials.layers = append(l.credentials.layers, dir)
+	}
 	return true, nil
 }
 

@@ -91,6 +91,7 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 	began := time.Now()
 	keys := &keyTable{open: volume.Annex}
 	shared := &layers{share: share, keys: keys, copyAll: a.Spec.Workspace != "", tally: client.InputTally{WorkBytes: Bytes(a.Spec)}}
+	shared.credentials = watchCredentials(a.Spec)
 	defer shared.close()
 	err = placeInputs(ctx, a, volume.Root(), false, shared)
 	if err == nil {
@@ -139,7 +140,7 @@ func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
 			if warning != "" {
 				addNote(exit, warning)
 			}
-			storeOutputs(ctx, a, volume.Files(), Bytes(a.Spec)+shared.bytes, began, prepared, exit)
+			storeOutputs(ctx, a, volume.Files(), Bytes(a.Spec)+shared.bytes, shared.credentials, began, prepared, exit)
 		})
 	}
 	return nil
