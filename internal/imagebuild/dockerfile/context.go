@@ -16,6 +16,7 @@ import (
 	"holdfast/client"
 	"holdfast/internal/imagebuild"
 	"holdfast/internal/imagebuild/tree"
+	"holdfast/internal/private"
 	"holdfast/internal/textfile"
 )
 
@@ -67,6 +68,23 @@ func (c *Context) match(source string) ([]string, error) {
 		return nil, fmt.Errorf("%s is not in %s, or %s excludes it", source, c.tree.Root.Name(), c.ignoreFile)
 	}
 	return names, err
+}
+
+// checkCredentials refuses a source that would bring credentials into the image, unless it or the ignore file names them.
+func (c *Context) checkCredentials(s client.FileSelection) error {
+	files := private.Local(c.tree.Root.Name(), false)
+	namesStore := !tree.HasWildcard(s.Path) || private.IsStore("/", strings.TrimRight(s.Path, ".*")) // as .env* does
+	var found []string
+	err := c.tree.Walk(s, func(name string, isSource bool) {
+		isNamed := isSource && namesStore
+		if !isNamed && files.HasCredentials(name) && !private.Decides(c.tree.Ignore, name) {
+			found = append(found, name)
+		}
+	})
+	if len(found) > 0 {
+		return fmt.Errorf("%s has files that usually hold credentials, which everybody in the namespace could read in the image: %s", s.Path, private.Advice(found, c.ignoreFile))
+	}
+	return err
 }
 
 func (c *Context) files(s client.FileSelection) imagebuild.Files {

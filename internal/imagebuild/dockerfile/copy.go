@@ -33,13 +33,22 @@ func (r *run) planSource(from string, selection client.FileSelection) (source, e
 	}, err
 }
 
+// planCopied is planSource for files that stay in the stage. Any later stage may copy them on.
+func (r *run) planCopied(from string, selection client.FileSelection) (source, error) {
+	planned, err := r.planSource(from, selection)
+	if err == nil && from == "" {
+		err = r.files.checkCredentials(selection)
+	}
+	return planned, err
+}
+
 func (r *run) planCopy(c *instructions.CopyCommand) error {
 	var sources []source
 	for _, name := range c.SourcePaths {
 		if isURL(name) {
 			return errors.New("COPY cannot download: use ADD")
 		}
-		source, err := r.planSource(c.From, client.FileSelection{Path: name, Parents: c.Parents, Exclude: c.ExcludePatterns})
+		source, err := r.planCopied(c.From, client.FileSelection{Path: name, Parents: c.Parents, Exclude: c.ExcludePatterns})
 		if err != nil {
 			return err
 		}
@@ -66,7 +75,7 @@ func (r *run) planAdd(c *instructions.AddCommand) error {
 			downloads = append(downloads, d)
 			plain = func(_ context.Context, b *imagebuild.Builder) imagebuild.Files { return d.Files(b) }
 		} else {
-			plain, err = r.planSource("", client.FileSelection{Path: name, Exclude: c.ExcludePatterns})
+			plain, err = r.planCopied("", client.FileSelection{Path: name, Exclude: c.ExcludePatterns})
 		}
 		if err != nil {
 			return err

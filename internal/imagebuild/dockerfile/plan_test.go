@@ -11,11 +11,15 @@ import (
 
 // planned plans a file whose images all have one configuration, without a cluster.
 func planned(t *testing.T, text string, base imagebuild.Builder) (*File, error) {
+	return plannedIn(t, t.TempDir(), text, base)
+}
+
+func plannedIn(t *testing.T, dir, text string, base imagebuild.Builder) (*File, error) {
 	f, err := Parse("Dockerfile", []byte(text), map[string]string{"GIVEN": "flag"})
 	if err != nil {
 		return nil, err
 	}
-	files, err := OpenContext(t.TempDir())
+	files, err := OpenContext(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

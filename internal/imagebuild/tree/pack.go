@@ -39,12 +39,20 @@ const MaxID = 1<<31 - 2
 const maxHeldBytes = 32 << 20
 
 // Pack writes a tar of what a selection names. Devices, sockets and FIFOs are left out.
-func (t *Tree) Pack(w io.Writer, s client.FileSelection) error {
+func (t *Tree) Pack(w io.Writer, s client.FileSelection) error { return t.pack(w, s, nil) }
+
+// Walk visits the regular files that Pack would write, by their names in the tree, and reads none.
+// isSource tells those that the selection matches themselves, rather than through a directory.
+func (t *Tree) Walk(s client.FileSelection, visit func(name string, isSource bool)) error {
+	return t.pack(io.Discard, s, visit)
+}
+
+func (t *Tree) pack(w io.Writer, s client.FileSelection, visit func(string, bool)) error {
 	exclude, err := patternmatcher.New(s.Exclude)
 	if err != nil {
 		return fmt.Errorf("--exclude: %w", err)
 	}
-	p := &packer{Tree: t, out: tar.NewWriter(w), exclude: exclude, buf: make([]byte, 64<<10)}
+	p := &packer{Tree: t, out: tar.NewWriter(w), exclude: exclude, visit: visit, buf: make([]byte, 64<<10)}
 	source := s.Path
 	if s.Parents {
 		source, p.pattern = splitAtPivot(source)
@@ -82,6 +90,8 @@ type packer struct {
 	*Tree
 	out *tar.Writer
 	buf []byte
+
+	visit func(name string, isSource bool) // if set, it gets the files instead of out
 
 	pattern          string
 	include, exclude *patternmatcher.PatternMatcher // include is nil, or has pattern
@@ -261,6 +271,11 @@ func (p *packer) writeHeader(h *tar.Header) error {
 type fileID struct{ device, inode uint64 }
 
 func (p *packer) addFile(e entry, h *tar.Header) error {
+	if p.visit != nil {
+		matchesPattern := p.include != nil && !matches(p.include, path.Dir(e.name))
+		p.visit(e.full, h.PAXRecords[FileRecord] != "" || matchesPattern)
+		return nil
+	}
 	id := identify(e.info)
 	if first, again := p.stored[id]; again {
 		h.Typeflag, h.Linkname = tar.TypeLink, first
