@@ -65,6 +65,9 @@ type VolumeUpdate struct {
 	LimitBytes int64  `json:"limit_bytes,omitempty" doc:"The most that it may hold"`
 	Share      string `json:"share,omitempty" enum:"none,read,write" doc:"What the namespace's other submitters may do"`
 	Dismiss    bool   `json:"dismiss,omitempty" doc:"Forget the rollback, and the former name"`
+
+	// Include is a pointer, so that the struct stays comparable.
+	Include *[]string `json:"include,omitempty" maxItems:"64" doc:"With share: the files or directories that may be shared although they hold well-known stores of credentials, such as .env"`
 }
 
 // The states of a Volume.
@@ -195,6 +198,7 @@ func (c *Client) EditVolume(ctx context.Context, name string, edit VolumeEdit, o
 
 // CopyToVolume publishes a version in which target is a copy of a local file, or has the content
 // of a local directory besides its own. It sends only the chunks that the namespace lacks.
+// For a shared volume, each store of credentials in the directory needs a line in its IgnoreFile.
 func (c *Client) CopyToVolume(ctx context.Context, name, target, local string, progress TransferProgress) (*Volume, error) {
 	dir, err := filepath.EvalSymlinks(local)
 	if err != nil {
@@ -214,9 +218,16 @@ func (c *Client) CopyToVolume(ctx context.Context, name, target, local string, p
 	if err != nil {
 		return nil, err
 	}
+	var leftOut map[string]bool
+	if top == "." && v.Share != "none" {
+		if leftOut, err = credentialsToLeaveOut(dir, v.Name); err != nil {
+			return nil, err
+		}
+	}
+	ignore := func(entry string, _ bool) bool { return leftOut[entry] }
 	// With their final names, the server need not rewrite the uploaded chunks.
 	rename := func(entry string) string { return path.Join(".", target, strings.TrimPrefix(entry+"/", top+"/")) }
-	archive := blob.Pack(root, blob.PackOptions{Paths: []string{top}, Snapshot: true, Rename: rename, AsSave: true})
+	archive := blob.Pack(root, blob.PackOptions{Paths: []string{top}, Snapshot: true, Ignore: ignore, Rename: rename, AsSave: true})
 	changed, err := c.extractIntoVolume(ctx, v, archive, progress)
 	if IsForbidden(err) {
 		// The archive may equal a version of somebody else's volume, whose digest gives no access.

@@ -78,6 +78,7 @@ func volumeUpdateCmd(a *cli.App) *cobra.Command {
 	}
 	read := volumeOptionFlags(c.Flags())
 	dismiss := c.Flags().Bool("dismiss", false, "forget its rollback, and any files of that which cannot be recovered")
+	include := c.Flags().StringArray("include", nil, "with --share, a `PATH` that may be shared although it holds credentials, such as .env (repeatable)")
 	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Volume, error) {
 		update, err := read()
 		if err != nil {
@@ -86,6 +87,9 @@ func volumeUpdateCmd(a *cli.App) *cobra.Command {
 		update.Dismiss = *dismiss
 		if update == (client.VolumeUpdate{}) {
 			return nil, cli.Usagef("give --size, --share or --dismiss")
+		}
+		if len(*include) > 0 {
+			update.Include = include
 		}
 		v, err := cl.UpdateVolume(ctx, args[0], update)
 		return v, clispec.ByWorkspaceFlags(err)

@@ -39,7 +39,10 @@ name are replaced, and others stay.
 An upload publishes one new version, or changes nothing. If it is interrupted, run it
 again: it continues. It is refused while the volume has a writer. It leaves out
 sockets and FIFOs. A download skips and reports what could harm your machine, such
-as links that lead out of the copy: use --tar to get everything.`,
+as links that lead out of the copy: use --tar to get everything.
+
+A directory with credentials, such as a .env, is refused for a shared volume until
+its .holdfastignore has ".env" to leave the file out, or "!.env" to copy it.`,
 		Example: "  holdfast volume cp weights/. models:\n  holdfast volume cp models:config.json .",
 		RunE: cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (copyResult, error) {
 			meter := &copyMeter{Progress: a.Progress("copying")}
@@ -63,11 +66,16 @@ as links that lead out of the copy: use --tar to get everything.`,
 			case target == "." || strings.HasSuffix(args[1], "/"):
 				target = path.Join(target, filepath.Base(args[0]))
 			}
-			if found := private.Find(args[0], false, func(string, bool) bool { return false }); len(found) > 0 {
-				a.Warn("copying files that look private, which every reader of the volume gets: %s", private.List(found))
+			v, err := cl.CopyToVolume(ctx, to, target, args[0], meter.Bytes)
+			if err != nil {
+				return copyResult{}, err
 			}
-			_, err := cl.CopyToVolume(ctx, to, target, args[0], meter.Bytes)
-			return copyResult{target}, err
+			isDecided := func(name string, _ bool) bool { return v.Share != "none" && private.IsStore("/", name) }
+			if found := private.Find(args[0], false, isDecided); len(found) > 0 {
+				meter.Clear()
+				a.Warn("copied files that look private, which every reader of the volume gets: %s", private.List(found))
+			}
+			return copyResult{target}, nil
 		}, func(copyResult) {}),
 	}
 	c.Flags().BoolVar(&asTar, "tar", false, "download as a new tar file, with every name, link and mode as it is")

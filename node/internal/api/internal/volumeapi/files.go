@@ -77,20 +77,25 @@ func (s *Routes) open(ctx context.Context, c *core.Call, action, volume, path st
 			return nil, "", err
 		}
 	}
+	session, err := s.openPublished(ctx, v, c.Op.Mutation)
+	return session, name, err
+}
+
+// openPublished opens a volume once it has the changes of a writer that has ended.
+func (s *Routes) openPublished(ctx context.Context, v fsm.Volume, toWrite bool) (*volumefiles.Session, error) {
 	waiting, cancel := context.WithTimeout(ctx, publishWait)
 	defer cancel()
 	if now, _ := volumes.Await(waiting, s.state, v.Key()); now.Publishing() {
-		return nil, "", problem.New(client.CodeUnavailable, "the changes of the last writer of volume %s are still being published: try again", v.Name)
+		return nil, problem.New(client.CodeUnavailable, "the changes of the last writer of volume %s are still being published: try again", v.Name)
 	}
 	v, r := v.Ref().Find(s.state)
-	if r.Code == fsm.OK && c.Op.Mutation {
+	if r.Code == fsm.OK && toWrite {
 		r = v.RequireNoWriter()
 	}
 	if r.Code != fsm.OK {
-		return nil, "", r.Err()
+		return nil, r.Err()
 	}
-	session, err := s.versions.Open(ctx, v)
-	return session, name, err
+	return s.versions.Open(ctx, v)
 }
 
 // flush publishes what the caller's workspace has written. The latest version stays readable

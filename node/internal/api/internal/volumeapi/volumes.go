@@ -38,7 +38,7 @@ func (s *Routes) registerVolumes(server *core.Server) {
 		ID: "get-volume", Access: core.ForViewer, Summary: "Describe a volume", Description: "Includes its writer, and what could not be published.",
 	}), s.get)
 	core.Register(server, route(http.MethodPatch, "/{name}", core.Operation{
-		ID: "update-volume", Access: forOwnerOrOperator, Body: client.VolumeUpdate{},
+		ID: "update-volume", Access: forOwnerOrOperator, Body: client.VolumeUpdate{}, Long: true, Problems: []string{client.CodeTooLarge},
 		Summary: "Change a volume's limit or sharing", Description: "Processes that have it mounted keep their access and their space until their sandbox ends.",
 	}), s.update)
 	core.Register(server, route(http.MethodDelete, "/{name}", core.Operation{
@@ -168,6 +168,11 @@ func (s *Routes) update(ctx context.Context, c *core.Call, in *volumeBodyInput) 
 	}
 	if sharing != nil {
 		c.Target += " share=" + req.Share
+	}
+	if beginsSharing := sharing != nil && *sharing != fsm.ShareNothing && v.Sharing == fsm.ShareNothing; beginsSharing {
+		if err := s.checkSharing(ctx, c, v, *cmp.Or(req.Include, new([]string))); err != nil {
+			return nil, err
+		}
 	}
 	return s.change(ctx, c, v.Name, fsm.CmdUpdateVolume, in.Key, fsm.UpdateVolume{Ref: v.Ref(), LimitBytes: req.LimitBytes, Sharing: sharing, Dismiss: req.Dismiss})
 }
