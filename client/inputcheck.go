@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -18,7 +19,7 @@ import (
 )
 
 // This file refuses an input directory that would reach its task with a part missing, or
-// show credentials to the namespace.
+// show credentials to others.
 
 const workDir = "/work"
 
@@ -35,53 +36,67 @@ var systemDirs = []string{"/", "/etc", "/tmp", "/var/tmp"}
 // programStarts are the first bytes of scripts, and of the programs of Linux, macOS and Windows.
 var programStarts = []string{"#!", "\x7fELF", "\xcf\xfa\xed\xfe", "\xca\xfe\xba\xbe", "MZ\x90\x00"}
 
-var (
-	tokenInText = lazyregexp.New(`hf_[a-z2-7]{10}_[a-z2-7]|(?m:^\s*(export\s+)?HOLDFAST_TOKEN\s*[=:][ \t]*["']?\w)`)
-	ownEnvLine  = lazyregexp.New(`^\s*($|#|(export\s+)?HOLDFAST_)`)
-)
+var ownEnvLine = lazyregexp.New(`^\s*($|#|(export\s+)?HOLDFAST_)`)
 
 // findings are the entries of a directory that may be a reason to refuse it.
 type findings struct {
 	dotenv      bool     // its own is left out, and the user has not said so
-	credentials []string // other stores, about which the user has said nothing
+	keys        []string // other stores about which the user has said nothing, and that even a task gets only on request
+	credentials []string // the rest of those
 	links       []dataLink
 }
 
 // dataLink leads out of its directory, to something that exists here and is no program.
 type dataLink struct{ name, target string }
 
-func (f *findings) noteFile(dir, name string, follow bool, list *ignoreList) {
-	if !private.IsStore(filepath.ToSlash(dir), name) || list.decides(name) || isInUploadedRepository(dir, name, list) {
+func (f *findings) noteFile(dir, name string, follow bool, tree *private.Tree, list *ignoreList) {
+	if !private.MayHoldCredentials(filepath.ToSlash(dir), name) || list.decides(name) {
 		return
 	}
 	file := filepath.Join(dir, name)
 	if name == dotenv {
-		f.dotenv = hasProgramsVariables(file)
+		f.dotenv = list.ignores(dotenv, false) && hasProgramsVariables(file)
 		return
 	}
-	stat := os.Lstat
-	if follow {
-		stat = os.Stat
+	if info, err := os.Lstat(file); err != nil || !follow && !info.Mode().IsRegular() {
+		return
 	}
-	info, err := stat(file)
-	if err == nil && info.Mode().IsRegular() && info.Size() > 0 {
+	switch {
+	case private.IsEnv(name) && hasToken(file):
+		f.keys = append(f.keys, name)
+	case !tree.HasCredentials(name):
+	case private.IsKey(filepath.ToSlash(file)):
+		f.keys = append(f.keys, name)
+	default:
 		f.credentials = append(f.credentials, name)
 	}
 }
 
-// hasProgramsVariables is false for a .env that is holdfast's own.
-func hasProgramsVariables(file string) bool {
-	info, err := os.Stat(file)
-	if err != nil || !info.Mode().IsRegular() { // reading a FIFO could block
-		return err == nil && !info.IsDir()
+// readEnv fails for all but a regular file, since reading a FIFO could block.
+func readEnv(file string) ([]byte, error) {
+	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
+		return nil, cmp.Or(err, os.ErrInvalid)
 	}
 	f, err := os.Open(file)
 	if err != nil {
-		return true
+		return nil, err
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(textfile.NewReader(f), textfile.MaxSize))
-	if tokenInText().Match(text) {
+	return io.ReadAll(io.LimitReader(textfile.NewReader(f), textfile.MaxSize))
+}
+
+func hasToken(file string) bool {
+	text, _ := readEnv(file) // the upload reports what cannot be read
+	return private.HasToken(text)
+}
+
+// hasProgramsVariables is false for a .env that is holdfast's own.
+func hasProgramsVariables(file string) bool {
+	if info, err := os.Stat(file); err != nil || info.IsDir() {
+		return false
+	}
+	text, err := readEnv(file)
+	if private.HasToken(text) {
 		return false
 	}
 	return err != nil || slices.ContainsFunc(bytes.Split(text, []byte("\n")), func(line []byte) bool { return !ownEnvLine().Match(line) })
@@ -107,7 +122,7 @@ func isProgram(file string) bool {
 }
 
 // checkDirectories checks some inputs of a step: its own, or those of one item.
-func (u *inputUpload) checkDirectories(step uploadStep, inputs []Input) error {
+func (u *inputUpload) checkDirectories(ctx context.Context, step uploadStep, inputs []Input) error {
 	for i, in := range inputs {
 		p, local := u.pending[&inputs[i]]
 		if !local {
@@ -116,11 +131,12 @@ func (u *inputUpload) checkDirectories(step uploadStep, inputs []Input) error {
 		found, ignoreFile := p.content.found, filepath.Join(p.content.local, IgnoreFile)
 		provides := func(name string) bool { return u.provides(step.spec.Inputs, name) || u.provides(inputs, name) }
 		if !in.Declared && found.dotenv && !provides(path.Join(p.to.Name, dotenv)) {
-			return fmt.Errorf(`input %q has a .env, which its programs may need, but which every viewer of the namespace could download: add the line ".env" to %s to leave it out, or "!.env" to upload it`, in.Path, ignoreFile)
+			return fmt.Errorf(`input %q has a .env, which its programs may need, but which others could read: add the line ".env" to %s to leave it out, or "!.env" to upload it`, in.Path, ignoreFile)
 		}
-		if !in.Declared && len(found.credentials) > 0 {
-			return fmt.Errorf("input %q has files that usually hold credentials, which every viewer of the namespace could download: %s: for each, add a line such as %q to %s to leave it out, or %q to upload it",
-				in.Path, private.List(found.credentials), found.credentials[0], ignoreFile, "!"+found.credentials[0])
+		if !in.Declared {
+			if err := u.checkCredentials(ctx, in.Path, found, ignoreFile); err != nil {
+				return err
+			}
 		}
 		for _, link := range found.links {
 			if !step.linkWorks(path.Join(p.to.Name, link.name), link.target, provides) {
@@ -129,6 +145,37 @@ func (u *inputUpload) checkDirectories(step uploadStep, inputs []Input) error {
 		}
 	}
 	return nil
+}
+
+func (u *inputUpload) checkCredentials(ctx context.Context, input string, found findings, ignoreFile string) error {
+	if len(found.credentials) > 0 {
+		isPrivate, err := u.staysPrivate(ctx)
+		if err != nil {
+			return err
+		}
+		if !isPrivate {
+			return fmt.Errorf("input %q has files that usually hold credentials, which others could read: %s", input, private.Advice(slices.Concat(found.keys, found.credentials), ignoreFile))
+		}
+	}
+	if len(found.keys) > 0 {
+		return fmt.Errorf("input %q has files that usually hold your keys or your holdfast token: %s", input, private.Advice(found.keys, ignoreFile))
+	}
+	return nil
+}
+
+// staysPrivate reports whether only their owner and admins will be able to read the inputs. It asks the cluster once.
+func (u *inputUpload) staysPrivate(ctx context.Context) (bool, error) {
+	if !u.ForTasks {
+		return false, nil
+	}
+	if u.limits == nil {
+		limits, err := u.transfer.client.inputLimits(ctx)
+		if err != nil {
+			return false, err
+		}
+		u.limits = cmp.Or(limits, new(InputLimits))
+	}
+	return u.limits.Private, nil
 }
 
 // provides reports whether some inputs may have a path of the working directory.

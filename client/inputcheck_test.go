@@ -19,6 +19,16 @@ import (
 // collectIn runs a script in a new directory, and checks a step's inputs there as an upload would.
 func collectIn(t *testing.T, script string, step uploadStep) error {
 	t.Helper()
+	return collectFor(t, script, step, new(inputUpload))
+}
+
+// forTasks is an upload for tasks, to a cluster that has said whether it keeps inputs private.
+func forTasks(private bool) *inputUpload {
+	return &inputUpload{UploadOptions: UploadOptions{ForTasks: true}, limits: &InputLimits{Private: private}}
+}
+
+func collectFor(t *testing.T, script string, step uploadStep, u *inputUpload) error {
+	t.Helper()
 	t.Chdir(t.TempDir())
 	if out, err := exec.CommandContext(t.Context(), "sh", "-ec", "mkdir in ref; echo 1 >ref/g; echo 1 >in/main; "+script).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -29,7 +39,7 @@ func collectIn(t *testing.T, script string, step uploadStep) error {
 	if len(step.spec.Inputs)+len(step.items) == 0 {
 		step.spec.Inputs = []Input{{Path: "in"}}
 	}
-	u := &inputUpload{byPath: map[Input]*content{}, pending: map[*Input]pendingInput{}}
+	u.byPath, u.pending = map[Input]*content{}, map[*Input]pendingInput{}
 	return u.collect(t.Context(), []uploadStep{step})
 }
 
@@ -80,6 +90,53 @@ func TestInputWithCredentials(t *testing.T) {
 	})
 }
 
+// A project's credentials go only where nobody else reads them.
+func TestOnlyPrivateInputsTakeAProjectsCredentials(t *testing.T) {
+	const token = "echo HOLDFAST_TOKEN=CANARY >>"
+	for script, want := range map[string]string{
+		"echo PORT=CANARY >.env":                                                "sent",
+		"echo A=CANARY >.env.development":                                       "sent",
+		"mkdir app; echo A=CANARY >app/.env":                                    "sent",
+		"echo export A=CANARY >.envrc":                                          "sent",
+		"echo _authToken=CANARY >.npmrc":                                        "sent",
+		"echo CANARY >service-account.json":                                     "sent",
+		"mkdir .git; echo url = https://ann:CANARY@example.test/a >.git/config": "sent",
+		"echo A=CANARY >.env; echo .env >.holdfastignore":                       "left out",
+		"echo A=1 >.env; " + token + ".env":                                     "left out",
+		token + ".env.local":                                                    "refused",
+		"mkdir app; " + token + "app/.env":                                      "refused",
+		"echo CANARY >id_rsa":                                                   "refused",
+		"echo CANARY >.netrc":                                                   "refused",
+	} {
+		outcome := func(u *inputUpload) string {
+			if err := collectFor(t, "cd in; "+script, uploadStep{}, u); err != nil {
+				if !strings.Contains(err.Error(), IgnoreFile) {
+					t.Fatal(err)
+				}
+				return "refused"
+			}
+			var archive strings.Builder
+			if err := u.contents[0].source(&archive); err != nil {
+				t.Fatal(err)
+			}
+			if strings.Contains(archive.String(), "CANARY") {
+				return "sent"
+			}
+			return "left out"
+		}
+		if got := outcome(forTasks(true)); got != want {
+			t.Errorf("%s: %s for a task, want %s", script, got, want)
+		}
+		want = strings.Replace(want, "sent", "refused", 1)
+		if got := outcome(forTasks(false)); got != want {
+			t.Errorf("%s: %s where viewers read inputs, want %s", script, got, want)
+		}
+		if got := outcome(&inputUpload{limits: &InputLimits{Private: true}}); got != want {
+			t.Errorf("%s: %s for a workspace, want %s", script, got, want)
+		}
+	}
+}
+
 func TestInputWithCredentialsThatGitTracks(t *testing.T) {
 	suite.NeedPrograms(t, "git")
 	const files = "cd in; mkdir tests; echo A=1 >.env; echo B=1 >tests/.env.local; "
@@ -91,8 +148,10 @@ func TestInputWithCredentialsThatGitTracks(t *testing.T) {
 		"edited":               {script: tracked + "echo KEY=1 >>tests/.env.local", want: "tests/.env.local"},
 		"edited at the top":    {script: tracked + "echo KEY=1 >>.env", want: `"!.env"`},
 		"untracked":            {script: tracked + "echo KEY=1 >.env.local", want: `".env.local"`},
-		"without .git":         {script: tracked + "echo .git >.holdfastignore", want: `"!.env"`},
-		"below the repository": {script: tracked, step: stepWith(Input{Path: "in/tests"}), want: `".env.local"`},
+		"without .git":         {script: tracked + "echo .git >.holdfastignore"},
+		"below the repository": {script: tracked, step: stepWith(Input{Path: "in/tests"})},
+		"in a worktree":        {script: tracked + "git -c user.name=a -c user.email=a@b commit -qm a; git worktree add -q ../other", step: stepWith(Input{Path: "other"})},
+		"with a token":         {script: tracked + "echo HOLDFAST_TOKEN=secret >.envrc; git add -f .envrc", want: ".envrc"},
 	})
 	for script, wantSent := range map[string]bool{
 		tracked:                                true,

@@ -23,6 +23,8 @@ type InputLimits struct {
 	DefaultWorkBytes int64 `json:"default_work_bytes" doc:"Size of the working directory of a task that sets neither memory nor disk"`
 	SharedBytes      int64 `json:"shared_bytes" doc:"How much of a task's large inputs can be shared, outside its working directory; 0 if none"`
 	ImageBytes       int64 `json:"image_bytes,omitempty" doc:"Size of the largest image, as the sum of its unpacked layers"`
+
+	Private bool `json:"private,omitempty" doc:"Every node keeps a task's inputs from all but its owner and admins"`
 }
 
 // inputLimits asks the cluster with an empty upload. It returns nil if the response has none.

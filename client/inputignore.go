@@ -9,16 +9,16 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/moby/patternmatcher"
 	"github.com/moby/patternmatcher/ignorefile"
 
+	"holdfast/internal/private"
 	"holdfast/internal/textfile"
 )
 
-// dotenv, at the top of a directory, may hold the user's token. It is left out unless IgnoreFile asks for it.
+// dotenv, at the top of a directory, may hold the user's token. It is left out unless IgnoreFile or includeDotenv asks for it.
 const dotenv = ".env"
 
 // ignoreList is a directory's IgnoreFile.
@@ -63,17 +63,22 @@ func (l *ignoreList) ignores(name string, isDir bool) bool {
 	return match
 }
 
-// decides reports whether the user has left a file out, or asked for it. An exception for its
-// directory, as in "*" and "!src", says nothing about the file.
-func (l *ignoreList) decides(name string) bool {
-	if ignored, _ := l.own.MatchesOrParentMatches(name); ignored {
-		return true
+// decides reports whether the user has left a file out, or asked for it.
+func (l *ignoreList) decides(name string) bool { return private.Decides(l.own, name) }
+
+// includeDotenv ends the default that leaves out a program's .env, if git tracks it or only its owner will read it.
+func (l *ignoreList) includeDotenv(dir string, tree *private.Tree, staysPrivate func() (bool, error)) error {
+	file := filepath.Join(dir, dotenv)
+	info, err := os.Stat(file)
+	if err != nil || !info.Mode().IsRegular() || l.decides(dotenv) || !hasProgramsVariables(file) {
+		return nil
 	}
-	return slices.ContainsFunc(l.own.Patterns(), func(p *patternmatcher.Pattern) bool {
-		matches := func(name string) bool {
-			match, _ := patternmatcher.MatchesOrParentMatches(name, []string{p.String()}) // it was checked
-			return match
-		}
-		return p.Exclusion() && matches(name) && (path.Dir(name) == "." || !matches(path.Dir(name)))
-	})
+	include := !tree.HasCredentials(dotenv)
+	if !include && staysPrivate != nil {
+		include, err = staysPrivate()
+	}
+	if include {
+		l.withDefault = l.own
+	}
+	return err
 }

@@ -44,5 +44,5 @@ func privateWarning(inputs []Input) string {
 	if len(found) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("uploading files that look private, which every viewer of the namespace can download: %s. To leave them out, list them in %s at the top of the input directory", private.List(found), IgnoreFile)
+	return fmt.Sprintf("uploading files that look private: %s. To leave them out, list them in %s at the top of the input directory", private.List(found), IgnoreFile)
 }

@@ -12,13 +12,14 @@ import (
 	"time"
 
 	"holdfast/client/blob"
+	"holdfast/internal/private"
 	"holdfast/internal/safetar"
 )
 
 // IgnoreFile, at the top of an input directory, lists what is not uploaded. It has
-// the syntax of .dockerignore. An upload for a task refuses a well-known store of
-// credentials, such as .env, unless the file has a line such as ".env" or "!.env" for it,
-// or a git repository that is uploaded too has the same content.
+// the syntax of .dockerignore. An upload refuses a well-known store of credentials, such as
+// id_rsa, unless the file has a line such as "id_rsa" or "!id_rsa" for it, or git tracks it
+// unchanged. See also UploadOptions.ForTasks.
 const IgnoreFile = ".holdfastignore"
 
 // Input is a file or directory in a task's working directory. It has exactly one of
@@ -55,6 +56,10 @@ type UploadOptions struct {
 	// CheckFit refuses inputs that a task could not hold, with ErrInputsDoNotFit, before
 	// they are sent. Leave it unset for a workspace, whose limits differ.
 	CheckFit bool
+	// ForTasks says that the inputs go to tasks, and to no workspace, whose saves and templates would pass
+	// them on. A project's files such as .env then need no line in IgnoreFile, if the cluster keeps inputs
+	// private. UploadJobInputs implies it.
+	ForTasks bool
 	// StdinBytes is the size of Stdin, if it is known. Too much is then refused before it is read.
 	StdinBytes int64
 	// StdinStream is Stdin for what can be read only once. It needs a temporary file.
@@ -72,6 +77,8 @@ type directoryRules struct {
 	anyNames bool         // the receiver takes names that are not portable
 	// found, if set, collects what depends on the task. Links that lead out are then kept.
 	found *findings
+	// staysPrivate, if set, is asked whether a program's .env may be included.
+	staysPrivate func() (bool, error)
 }
 
 // localSource returns an input with its defaults but without Path, and its content.
@@ -120,7 +127,9 @@ func packDirectory(w io.Writer, dir string, follow bool, rules directoryRules) e
 		return err
 	}
 	if rules.found != nil {
-		list.includeTrackedDotenv(dir)
+		if err := list.includeDotenv(dir, private.Local(dir, true), rules.staysPrivate); err != nil {
+			return err
+		}
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -132,11 +141,12 @@ func packDirectory(w io.Writer, dir string, follow bool, rules directoryRules) e
 		return err
 	}
 	real, _ := filepath.EvalSymlinks(abs)
+	tree := private.Local(abs, follow)
 	var skipped, refused blob.Skipped
 	o := blob.PackOptions{Times: true, FollowLinks: follow, AnyName: true, Dirs: []string{abs, cmp.Or(real, abs)}, Unsafe: refused.Add}
 	o.Ignore = func(name string, isDir bool) bool {
 		if rules.found != nil && !isDir {
-			rules.found.noteFile(abs, name, follow, list)
+			rules.found.noteFile(abs, name, follow, tree, list)
 		}
 		if isIgnored := list.ignores(name, isDir); isIgnored || rules.anyNames || blob.ValidName(name) {
 			return isIgnored

@@ -26,6 +26,7 @@ func (c *Client) UploadInputs(ctx context.Context, o UploadOptions, specs ...*Ta
 // UploadJobInputs is UploadInputs for the steps of a job, and for their items. If the
 // lines and items are too many for one request, it uploads them too, as ItemsBlob.
 func (c *Client) UploadJobInputs(ctx context.Context, o UploadOptions, job *JobSpec) error {
+	o.ForTasks = true
 	steps := make([]uploadStep, len(job.Steps))
 	for i := range job.Steps {
 		steps[i] = uploadStep{spec: &job.Steps[i].TaskSpec, items: job.Steps[i].Items, inputsFrom: job.Steps[i].InputsFrom}
@@ -60,6 +61,7 @@ type inputUpload struct {
 	stdin    *content // nil without Stdin
 	byPath   map[Input]*content
 	pending  map[*Input]pendingInput
+	limits   *InputLimits // nil until staysPrivate has asked
 }
 
 // content is a local file or directory, which several inputs may name.
@@ -261,11 +263,15 @@ func (u *inputUpload) add(ctx context.Context, step uploadStep, inputs []Input, 
 			local = filepath.Join(u.Dir, local)
 		}
 		var found findings
-		to, src, err := localSource(in, local, directoryRules{warn: u.Warn, anyNames: true, found: &found})
+		rules := directoryRules{warn: u.Warn, anyNames: true, found: &found}
+		if !in.Declared {
+			rules.staysPrivate = func() (bool, error) { return u.staysPrivate(ctx) }
+		}
+		to, src, err := localSource(in, local, rules)
 		if err != nil {
 			return fmt.Errorf("input %q: %w", in.Path, err)
 		}
-		key := Input{Path: local, FollowLinks: in.FollowLinks}
+		key := Input{Path: local, FollowLinks: in.FollowLinks, Declared: in.Declared}
 		c := u.byPath[key]
 		if c == nil {
 			c = &content{source: src, local: local, surveyedAt: time.Now()}
@@ -283,7 +289,7 @@ func (u *inputUpload) add(ctx context.Context, step uploadStep, inputs []Input, 
 		c.whole = c.whole || whole
 		u.pending[&inputs[i]] = pendingInput{to, c}
 	}
-	return u.checkDirectories(step, inputs)
+	return u.checkDirectories(ctx, step, inputs)
 }
 
 func checkBlobSize(what string, size int64) error {

@@ -382,3 +382,7 @@ const (
 )
 
 // Level 15, which no release has shipped.
+const (
+	// PrivateInputsLevel is the feature level from which every node keeps a task's uploads and standard input from others than its owner and admins.
+	PrivateInputsLevel = 15
+)

@@ -14,12 +14,21 @@ import (
 	"holdfast/cmd/holdfast/internal/cli"
 )
 
-// Upload sends the specs' local inputs as one transfer, with a progress bar.
+// Upload sends the local inputs of tasks as one transfer, with a progress bar.
 // Relative paths start at dir. stdin is Flags.LargeStdin, or nil.
 func Upload(ctx context.Context, a *cli.App, cl *client.Client, dir string, stdin io.Reader, specs ...*client.TaskSpec) error {
 	defer watchUploads(a, dir, specs)()
 	defer a.WatchRoundTrips(dir, specs)()
-	return withUploadOptions(a, dir, stdin, func(o client.UploadOptions) error { return cl.UploadInputs(ctx, o, specs...) })
+	return withUploadOptions(a, dir, stdin, func(o client.UploadOptions) error {
+		o.ForTasks = true
+		return cl.UploadInputs(ctx, o, specs...)
+	})
+}
+
+// UploadWorkspace is Upload for a workspace, whose inputs get into its saves and templates.
+func UploadWorkspace(ctx context.Context, a *cli.App, cl *client.Client, spec *client.TaskSpec) error {
+	defer watchUploads(a, "", []*client.TaskSpec{spec})()
+	return withUploadOptions(a, "", nil, func(o client.UploadOptions) error { return cl.UploadInputs(ctx, o, spec) })
 }
 
 func withUploadOptions(a *cli.App, dir string, stdin io.Reader, send func(client.UploadOptions) error) error {

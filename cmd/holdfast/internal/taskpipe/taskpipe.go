@@ -224,7 +224,9 @@ func (p *pipe) uploadAndSubmit(ctx context.Context, batch []Request) (ids []stri
 		spec.Inputs = slices.Concat(r.Inputs, spec.Inputs)
 		local = append(local, &spec)
 	}
-	err = p.persist(ctx, func() error { return p.client.UploadInputs(ctx, client.UploadOptions{Warn: p.warn}, local...) })
+	err = p.persist(ctx, func() error {
+		return p.client.UploadInputs(ctx, client.UploadOptions{Warn: p.warn, ForTasks: true}, local...)
+	})
 	if err != nil {
 		return nil, err
 	}

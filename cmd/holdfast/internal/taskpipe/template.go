@@ -21,7 +21,9 @@ func (p *pipe) uploadTemplate(ctx context.Context) error {
 	t := p.template
 	spec := t.local
 	spec.Inputs = slices.Clone(spec.Inputs)
-	err := p.persist(ctx, func() error { return p.client.UploadInputs(ctx, client.UploadOptions{Warn: p.warn}, &spec) })
+	err := p.persist(ctx, func() error {
+		return p.client.UploadInputs(ctx, client.UploadOptions{Warn: p.warn, ForTasks: true}, &spec)
+	})
 	if err != nil {
 		return err
 	}

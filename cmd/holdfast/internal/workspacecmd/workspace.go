@@ -111,7 +111,7 @@ saved files of the same name.`,
 		}
 		spec, err := flags.Spec(f, nil, nil)
 		if err == nil {
-			err = clispec.Upload(ctx, a, cl, "", nil, &spec)
+			err = clispec.UploadWorkspace(ctx, a, cl, &spec)
 		}
 		if err != nil {
 			return nil, err

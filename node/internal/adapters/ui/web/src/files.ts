@@ -1,5 +1,6 @@
 // Uploads the files that a user picked, as the CLI uploads local paths.
 import { packTar } from "modern-tar";
+import stores from "../../../../../../internal/private/stores.json";
 import type { Action } from "./action";
 import { bytes } from "./format";
 import { withQuery } from "./router";
@@ -66,31 +67,47 @@ export async function readLines(path: string, files: File[]): Promise<string[]> 
   }
 }
 
-// The well-known stores of credentials, as in internal/private/stores.go.
-const stores = [
-  /\/\.env(\.(prod|production|([^/]*\.)?local))?$/,
-  /\/\.(Renviron|netrc|git-credentials|pgpass|pypirc|s3cfg|vault-token)$/,
-  /\/(\.aws\/credentials|\.docker\/config\.json|\.kube\/config|gcloud\/application_default_credentials\.json)$/,
-  /\/id_(rsa|dsa|ecdsa|ed25519)$/,
-];
+const endsWithAny = (path: string, ends: string[]): boolean => ends.some((end) => path.endsWith(`/${end}`));
+const isEnv = (file: File): boolean => new RegExp(stores.env).test(file.name) && !new RegExp(stores.envSample).test(file.name);
+const startOf = (file: File): Promise<string> => file.slice(0, 1 << 20).text();
+const hasToken = (text: string): boolean => new RegExp(stores.token, "m").test(text);
 
-const isStore = (name: string, file: File): boolean =>
-  file.size > 0 && !/(^|\/)(node_modules|site-packages)\//.test(name) && stores.some((s) => s.test(`/${pathOf(file)}`));
+/** Tells whether a file is on the list of credentials, and may not go to a task unasked. */
+async function isRefused(name: string, file: File, staysPrivate: () => Promise<boolean>): Promise<boolean> {
+  const path = `/${pathOf(file)}`;
+  if (file.size === 0 || name.split("/").some((part) => stores.packageDirs.includes(part))) return false;
+  if (endsWithAny(path, [...stores.keys, ...stores.sshKeys])) return true;
+  if (isEnv(file) && hasToken(await startOf(file))) return true;
+  const isListed = isEnv(file) || endsWithAny(path, stores.project) || stores.home.some((s) => `${path}/`.includes(`/${s}/`));
+  const hasLogin = new RegExp(stores.gitConfig).test(path) && new RegExp(stores.gitLogin, "i").test(await startOf(file));
+  return (isListed || hasLogin) && !(await staysPrivate());
+}
 
 /** Tells whether a .env has a token of holdfast, or only its variables. */
 async function isOwnEnv(file: File): Promise<boolean> {
-  const text = await file.slice(0, 1 << 20).text();
-  const hasToken = /hf_[a-z2-7]{10}_[a-z2-7]|^\s*(export\s+)?HOLDFAST_TOKEN\s*[=:][ \t]*["']?\w/m.test(text);
-  return hasToken || linesOf(text).every((line) => /^\s*(#|(export\s+)?HOLDFAST_)/.test(line));
+  const text = await startOf(file);
+  return hasToken(text) || linesOf(text).every((line) => /^\s*(#|(export\s+)?HOLDFAST_)/.test(line));
 }
 
-async function pack(path: string, files: Map<string, File>): Promise<Blob> {
+/** Asks whether every node keeps a task's inputs from all but its owner and admins. */
+async function keepsInputsPrivate(act: Action): Promise<boolean> {
+  const plan = await act.call<{ input_limits?: { private?: boolean } }>("POST", "/v1/uploads", { blobs: [] });
+  return plan.input_limits?.private ?? false;
+}
+
+async function pack(act: Action, path: string, files: Map<string, File>): Promise<Blob> {
   const env = files.get(".env");
   if (env && (await isOwnEnv(env))) files.delete(".env");
   const refuse = (why: string) => new Error(`The directory ${path} ${why}: submit it with the holdfast command.`);
   if (files.has(".holdfastignore")) throw refuse("has a .holdfastignore, which the dashboard does not apply");
+  let asked: Promise<boolean> | undefined;
+  const staysPrivate = () => {
+    asked ??= keepsInputsPrivate(act);
+    return asked;
+  };
   for (const [name, file] of files)
-    if (isStore(name, file)) throw refuse(`has ${name}, which usually holds credentials, and needs a line in a .holdfastignore`);
+    if (await isRefused(name, file, staysPrivate))
+      throw refuse(`has ${name}, which usually holds credentials, and needs a line in a .holdfastignore`);
   if ([...files.values()].reduce((sum, f) => sum + f.size, 0) > maxDirectoryBytes)
     throw refuse(`is over ${bytes(maxDirectoryBytes)}`);
   const entries = [];
@@ -161,7 +178,7 @@ export async function uploadInputs(
   for (const input of local) {
     const { path = "" } = input;
     const found = find(path, files);
-    if (!contents.has(path)) contents.set(path, found instanceof File ? found : await pack(path, found));
+    if (!contents.has(path)) contents.set(path, found instanceof File ? found : await pack(act, path, found));
     if (!(found instanceof File)) input.archive = true;
     else if (!input.archive) input.mode ??= await modeOf(found);
     if (!input.name || (input.name.endsWith("/") && !input.archive)) input.name = (input.name ?? "") + baseName(path);

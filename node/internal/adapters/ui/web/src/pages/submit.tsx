@@ -41,7 +41,7 @@ const fileFields = (hint: string): Field[] => [
     pick: "directory",
     optional: true,
     half: true,
-    hint: "One with credentials, such as a .env, is refused.",
+    hint: "One with keys, such as id_rsa, is refused.",
   },
 ];
 
