@@ -17,15 +17,33 @@ func (g *Guest) startsRouted() bool { return g.spec.Gateway != nil && !g.early |
 
 // dialAgent connects to the agent's port from the node's end of the link.
 func (j *jail) dialAgent(ctx context.Context) (*net.TCPConn, error) {
+	return j.dialGuest(ctx, agent.Port)
+}
+
+func (j *jail) dialGuest(ctx context.Context, port uint16) (*net.TCPConn, error) {
 	var conn *net.TCPConn
 	err := j.inside(func() (err error) {
 		// For one literal address, the dialer creates the socket on this thread.
 		from := netip.AddrPortFrom(agent.NodeAddress, 0)
 		dialer := net.Dialer{KeepAlive: -1} // a suspended guest responds to no probe
-		conn, err = dialer.DialTCP(ctx, "tcp4", from, netip.AddrPortFrom(agent.GuestAddress, agent.Port))
+		conn, err = dialer.DialTCP(ctx, "tcp4", from, netip.AddrPortFrom(agent.GuestAddress, port))
 		return err
 	})
 	return conn, err
+}
+
+// DialAsPeer implements Instance. A server that listens on the guest's link sees the node's end of it.
+func (g *Guest) DialAsPeer(ctx context.Context, port uint16) (*net.TCPConn, error) {
+	if port == agent.Port { // the agent greets whoever connects with its key
+		return nil, fmt.Errorf("port %d belongs to the sandbox's agent: let the server listen on another", port)
+	}
+	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
+	defer cancel()
+	defer context.AfterFunc(g.alive, cancel)()
+	fromNode := func() (*net.TCPConn, error) {
+		return agent.Redial(ctx, func(ctx context.Context) (*net.TCPConn, error) { return g.jail.dialGuest(ctx, port) })
+	}
+	return preferPeer(fromNode, func() (*net.TCPConn, error) { return g.Dial(ctx, port) })
 }
 
 // connect reaches the agent, and gives Spec.Proxy and Spec.Gateway their sockets. A restored

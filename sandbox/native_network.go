@@ -93,6 +93,34 @@ func (s *Sandbox) Dial(ctx context.Context, port uint16) (conn *net.TCPConn, err
 	return conn, err
 }
 
+// DialAsPeer is Dial for a connection from another sandbox. A server sees another address than
+// localhost, unless it listens only on loopback.
+func (s *Sandbox) DialAsPeer(ctx context.Context, port uint16) (*net.TCPConn, error) {
+	if s.rt.off&protocol.CtlNet != 0 {
+		return nil, errors.New("a service needs a network namespace of its own")
+	}
+	ns, err := s.openOfInit("ns/net", os.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer ns.Close()
+	s.connected.Store(true)
+	fromPeer := func() (conn *net.TCPConn, err error) {
+		err = netns.Do(ns, func() (err error) {
+			if !s.peerRouted.Load() {
+				if err := netns.RoutePeer(); err != nil {
+					return fmt.Errorf("add the route for a service's users: %w", err)
+				}
+				s.peerRouted.Store(true)
+			}
+			conn, err = netns.DialFromPeer(ctx, s.address, port)
+			return err
+		})
+		return conn, err
+	}
+	return preferPeer(fromPeer, func() (*net.TCPConn, error) { return s.Dial(ctx, port) })
+}
+
 // OpenGateway gives a running sandbox that has none a gateway, which the caller must close.
 func (s *Sandbox) OpenGateway() (g *Gateway, err error) {
 	s.connected.Store(true)

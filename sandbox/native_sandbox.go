@@ -59,8 +59,9 @@ type Sandbox struct {
 	discards atomic.Int32 // running calls of discard
 	execs    atomic.Int64 // calls of Exec so far
 
-	steeredPorts sync.Map // every loopback port that a gateway has ever taken; see Dial
-	restartable  sync.Map // the supervisors of commands with Restartable, by their IDs inside the sandbox
+	steeredPorts sync.Map    // every loopback port that a gateway has ever taken; see Dial
+	peerRouted   atomic.Bool // see DialAsPeer
+	restartable  sync.Map    // the supervisors of commands with Restartable, by their IDs inside the sandbox
 
 	changing sync.RWMutex // see BeginChange; taken before mu
 

@@ -16,6 +16,7 @@ type Instance interface {
 	Load() Load
 
 	Dial(ctx context.Context, port uint16) (*net.TCPConn, error)
+	DialAsPeer(ctx context.Context, port uint16) (*net.TCPConn, error)
 	OpenGateway() (*Gateway, error)
 
 	ReadFile(ctx context.Context, name string, maxBytes int64) ([]byte, error)

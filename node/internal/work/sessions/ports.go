@@ -48,14 +48,14 @@ func (in *target) checkPort(port uint16) error {
 	return nil
 }
 
-func (in *target) dialPort(ctx context.Context, port uint16) (*net.TCPConn, error) {
+func (in *target) dialPort(ctx context.Context, dial func(context.Context, uint16) (*net.TCPConn, error), port uint16) (*net.TCPConn, error) {
 	timeout := dialTimeout
 	if in.agent != nil {
 		timeout = agentDialTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return in.sandbox.Dial(ctx, port)
+	return dial(ctx, port)
 }
 
 func (in *target) copyPort(ctx context.Context, req Request, p *peer) error {
@@ -73,7 +73,7 @@ func (in *target) copyPort(ctx context.Context, req Request, p *peer) error {
 		return rpc.Errorf(rpc.CodeOverloaded, "the sandbox has %d connections to its ports, the most at one time: close some streams or WebSockets", in.pools.maxConnections)
 	}
 	defer in.ports.Release(1)
-	conn, err := in.dialPort(ctx, port)
+	conn, err := in.dialPort(ctx, in.sandbox.Dial, port)
 	switch refused := errors.Is(err, syscall.ECONNREFUSED); {
 	case refused && in.workspace == nil:
 		return fmt.Errorf("nothing listens on port %d in the task", port)

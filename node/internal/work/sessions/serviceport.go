@@ -35,7 +35,7 @@ type Port struct {
 }
 
 // DialPort connects to a port of an attempt on this node, for a caller that has done the
-// authorizing and the counting. ctx bounds only the dialing.
+// authorizing and the counting. The server sees another host. ctx bounds only the dialing.
 func (s *Service) DialPort(ctx context.Context, ref attempt.Ref, port uint16) (*Port, error) {
 	in := s.running(ref)
 	if in == nil {
@@ -48,7 +48,7 @@ func (s *Service) DialPort(ctx context.Context, ref attempt.Ref, port uint16) (*
 	if !entered {
 		return nil, ErrNoSandbox
 	}
-	conn, err := in.dialPort(ctx, port)
+	conn, err := in.dialPort(ctx, in.sandbox.DialAsPeer, port)
 	if err != nil {
 		leave()
 		if in.stopping() {
