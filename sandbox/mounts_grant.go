@@ -44,6 +44,16 @@ func openGrant(m Mount, field string, owner func(uid, gid uint32) (int, error)) 
 	if err := grantable(src, st, m, field); err != nil {
 		return -1, false, err
 	}
+	actsAs := User{st.Uid, st.Gid}
+	var permitted *permittedDir
+	if m.Permitted != "" {
+		permitted, err = openPermitted(m, st, field)
+		if err != nil {
+			return -1, false, err
+		}
+		defer unix.Close(permitted.fd)
+		actsAs = permitted.owner
+	}
 	tree, err := unix.OpenTree(src, "", unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_EMPTY_PATH)
 	if err != nil {
 		return -1, false, fmt.Errorf("clone a mount of grant %s: %w", m.Source, err)
@@ -71,13 +81,22 @@ func openGrant(m Mount, field string, owner func(uid, gid uint32) (int, error)) 
 	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH, &attr); err != nil {
 		return -1, false, fmt.Errorf("restrict the mount of grant %s: %w", m.Source, err)
 	}
-	if st.Uid != 0 && st.Gid != 0 && m.HostUser == (User{}) {
-		err := mapOwner(tree, st, owner)
+	onHost := m.HostUser
+	if actsAs.UID != 0 && actsAs.GID != 0 && m.HostUser == (User{}) {
+		err := mapOwner(tree, actsAs, owner)
+		if err == nil {
+			onHost = actsAs
+		}
 		if err != nil && !errors.Is(err, linux.ErrCannotMap) {
 			return -1, false, fmt.Errorf("map the owner of grant %s: %w", m.Source, err)
 		}
 		if err != nil && m.Writable {
 			return -1, false, invalid(field, "%s: %v: grant it read-only, or %s", m.Source, err, adviseHostUser(m))
+		}
+	}
+	if permitted != nil {
+		if err := permitted.checkWay(m, st, onHost, field); err != nil {
+			return -1, false, err
 		}
 	}
 	return tree, st.Mode&unix.S_IFMT == unix.S_IFDIR, nil
@@ -119,10 +138,10 @@ func grantSelf() (int, error) {
 	return unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 }
 
-// mapOwner makes the owner of the source the task's user, on this mount alone.
+// mapOwner makes an owner of files the task's user, on this mount alone.
 // linux.ErrCannotMap is what the file system has to say; all else is the host's fault.
-func mapOwner(tree int, st unix.Stat_t, owner func(uid, gid uint32) (int, error)) error {
-	ns, err := owner(st.Uid, st.Gid)
+func mapOwner(tree int, of User, owner func(uid, gid uint32) (int, error)) error {
+	ns, err := owner(of.UID, of.GID)
 	if err != nil {
 		return err
 	}

@@ -160,6 +160,9 @@ type Mount struct {
 	// HostUser, unless it is zero, is one of Config.HostUsers. The whole sandbox then runs
 	// under that account, and Source's permissions apply to it, whatever its owner and file system.
 	HostUser User
+	// Permitted, if set, is a directory above Source. The mount then gives no more than one of that directory
+	// would: the task acts as that directory's owner instead, and must be able to reach Source from there.
+	Permitted string `json:",omitempty"`
 
 	account *HostAccount // the spec's
 

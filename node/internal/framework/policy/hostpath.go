@@ -92,12 +92,13 @@ func (h *Host) Users() (users []sandbox.User) {
 }
 
 // UserFor returns the account of the deepest path that allows a mount, or the zero User.
-func (h *Host) UserFor(m fsm.Mount) sandbox.User {
-	var deepest hostPath
+func (h *Host) UserFor(m fsm.Mount) sandbox.User { return h.deepestFor(m).user }
+
+func (h *Host) deepestFor(m fsm.Mount) (deepest hostPath) {
 	for _, p := range h.paths {
 		if within(m.Source, p.path) && (p.writable || !m.Writable) && len(p.path) > len(deepest.path) {
 			deepest = p
 		}
 	}
-	return deepest.user
+	return deepest
 }

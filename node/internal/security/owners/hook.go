@@ -100,6 +100,7 @@ var obstacle = attempt.DefineMethod("owner", func(_ context.Context, h *feature.
 })
 
 // Hook postpones an attempt that needs what a rule has since forbidden to its owner.
+// It limits the mounts of any other to what its owner is permitted.
 var Hook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) error {
 	// The secrets' own hook decides last. Asking here spares a waiting task from fetching its inputs again and again.
 	mayBeWaiting := max(a.Key.Attempt, a.Spec.Shape.Gang.Attempt) > 1 && len(a.Spec.UseSecrets) > 0
@@ -107,8 +108,11 @@ var Hook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) error {
 		return nil
 	}
 	why, err := obstacle.Call(ctx, a, struct{}{})
-	if err != nil || why == "" {
+	if err != nil {
 		return err
+	}
+	if why == "" {
+		return limitMounts(ctx, a)
 	}
 	return &attempt.Outage{WaitReason: waitReason(why, a.Spec)}
 }

@@ -6,6 +6,7 @@ import (
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/lib/display"
+	"holdfast/node/internal/security/owners"
 )
 
 // HoldsGrants returns a task's spec if the policy would let the caller submit it
@@ -32,6 +33,12 @@ func (s *Admitter) holdsGrantsOf(c *pipeline.Caller, task fsm.TaskID, owner stri
 	caller.Namespace = fsm.NamespaceName(spec.Shape.Namespace)
 	if refused := s.Grants.Check(c.Principal, caller.PolicyRole(), spec); len(refused) > 0 {
 		return problem.New(client.CodeGrantDenied, "task %s has a grant that the policy does not allow you (%s): %s", task, refused[0].Location, refused[0].Message)
+	}
+	if len(spec.Mounts) > 0 && c.Principal != owner {
+		rules := s.Host.Grants.Admitted(caller.Namespace, c.Principal, caller.PolicyRole())
+		if source := owners.NewRights(s.Host).BorrowedMount(spec, owner, rules); source != "" {
+			return problem.New(client.CodeGrantDenied, "task %s may have private files in its mount %s that you would not get: ask an admin to name that directory in a rule for you", task, source)
+		}
 	}
 	for _, mount := range spec.Shape.Volumes {
 		v, _ := fsm.FindVolume(s.Host.State, caller.Namespace, mount.Name) // one in use exists
