@@ -107,14 +107,8 @@ func (s *Service) Resolve(ctx context.Context, principal, namespace string, imag
 	if err != nil {
 		return Summary{}, err
 	}
-	registryName, repository, tag := split(image.Name)
-	// What is remembered holds for one set of credentials. The key is a file name, so
-	// it must not be derived from a password.
-	secret, _ := fsm.Secrets.Get(s.host.State, fsm.SecretKey(namespace, image.Secret))
-	scope := keyOf(namespace, registryName, repository, access.Mirror, image.Secret, fmt.Sprint(secret.Current().Version, secret.Current().CreatedAt))
-	if image.Helper {
-		scope = keyOf(scope, "helper")
-	}
+	_, _, tag := split(image.Name)
+	scope := s.scopeOf(namespace, image, access)
 	ask := func(reference string) (resolution, error) {
 		s.recordSecretUse(principal, namespace, image)
 		return s.checkAccess(ctx, access.Reader, scope, reference, func(ctx context.Context, f func(*registry) error) error {
@@ -144,6 +138,18 @@ func (s *Service) Resolve(ctx context.Context, principal, namespace string, imag
 		})
 		return summarize(variants), err
 	})
+}
+
+// scopeOf begins the keys of what is remembered of a repository, which holds for one set of
+// credentials. The key is a file name, so it must not be derived from a password.
+func (s *Service) scopeOf(namespace string, image *fsm.Image, a access) string {
+	registryName, repository, _ := split(image.Name)
+	secret, _ := fsm.Secrets.Get(s.host.State, fsm.SecretKey(namespace, image.Secret))
+	scope := keyOf(namespace, registryName, repository, a.Mirror, image.Secret, fmt.Sprint(secret.Current().Version, secret.Current().CreatedAt))
+	if image.Helper {
+		return keyOf(scope, "helper")
+	}
+	return scope
 }
 
 // resolution is the digest of a tag or digest.

@@ -119,7 +119,7 @@ func (s *Admitter) Admit(c *pipeline.Caller, spec *fsm.Spec, prefix string) *pro
 	if p := s.admitServices(c, spec, prefix); p != nil {
 		return p
 	}
-	if p := s.locateImage(principal, spec, prefix); p != nil {
+	if p := s.locateImage(c, spec, prefix); p != nil {
 		return p
 	}
 	s.offerCredentialHelper(c, spec)

@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/lazyregexp"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
+	"holdfast/node/internal/security/identity"
 	secretstore "holdfast/node/internal/security/secrets"
 	"holdfast/node/internal/storage/images"
 	"holdfast/sandbox"
@@ -60,8 +61,8 @@ func convertImage(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 }
 
 // locateImage finds an image's source, for the policy to judge before it is contacted.
-func (s *Admitter) locateImage(principal string, spec *fsm.Spec, prefix string) *problem.Error {
-	image := spec.Image
+func (s *Admitter) locateImage(c *pipeline.Caller, spec *fsm.Spec, prefix string) *problem.Error {
+	image, principal := spec.Image, c.Principal
 	if image == nil || image.Resolved || image.Blob != "" {
 		return nil
 	}
@@ -73,9 +74,37 @@ func (s *Admitter) locateImage(principal string, spec *fsm.Spec, prefix string) 
 	if err != nil {
 		return problem.From(err)
 	}
+	if !byTag || owner == "" || owner == principal {
+		return nil
+	}
 	// Otherwise a submitter could gain an admin's grants by importing a well-known name.
-	if byTag && owner != "" && owner != principal && len(spec.Mounts)+len(spec.Shape.Volumes)+len(spec.AllowHosts)+len(spec.Services)+len(spec.Credentials)+len(spec.Secrets) > 0 {
+	if len(spec.Mounts)+len(spec.Shape.Volumes)+len(spec.AllowHosts)+len(spec.Services)+len(spec.Credentials)+len(spec.Secrets) > 0 {
 		return problem.InvalidAt(prefix+"image", "was imported by %s: to trust it with host paths, volumes, network access or inline secrets, name it as %s@%s", owner, image.Name, image.Digest)
+	}
+	return s.refuseStandIn(c, spec, owner, prefix)
+}
+
+// refuseStandIn refuses another submitter's imported image if the caller may have meant the registry's.
+func (s *Admitter) refuseStandIn(c *pipeline.Caller, spec *fsm.Spec, owner, prefix string) *problem.Error {
+	imported, namespace := spec.Image, fsm.NamespaceName(spec.Shape.Namespace)
+	if importer, _ := identity.Owner(s.Host.Pipeline, owner, namespace); importer.PolicyRole() >= fsm.RoleOperator {
+		return nil
+	}
+	registry, _, _ := strings.Cut(imported.Name, "/")
+	pull := &fsm.Spec{Shape: fsm.Shape{Namespace: spec.Shape.Namespace}, Network: spec.Network, Runtime: spec.Runtime}
+	pull.Image = &fsm.Image{Name: imported.Name, Registry: registry, Secret: imported.Secret}
+	s.offerCredentialHelper(c, pull)
+	if len(s.Grants.Check(c.Principal, c.PolicyRole(), pull)) > 0 { // for this caller there is no such registry
+		return nil
+	}
+	served, err := images.Feature.Of(s.Host).Served(context.Background(), c.Principal, namespace, pull.Image)
+	switch {
+	case err != nil:
+		return problem.New(client.CodeRegistryFailed, "image %s was imported by %s, and its registry did not say whether it has that name too: %.500v; "+
+			"try again later, or name the imported one as %[1]s@%[4]s", imported.Name, owner, err, imported.Digest)
+	case served != "" && served != imported.Digest:
+		return problem.InvalidAt(prefix+"image", "was imported by %s, but %s serves that name too: choose %s@%s for the registry's image, or %[3]s@%[5]s for the imported one",
+			owner, registry, imported.Name, served, imported.Digest)
 	}
 	return nil
 }
