@@ -2,6 +2,8 @@ package partialrestore
 
 import (
 	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
@@ -276,10 +278,18 @@ func tokenKind() kind {
 	}
 }
 
-// addToken gives a token the secret that it had last, and not one from before a rotation.
+// addToken gives a token that was rotated after the backup a secret that nobody has. The backup's may
+// have leaked, and the later one may be that of a thief who rotated it.
 func addToken(p *plan, it *item) (err error) {
 	saved, _ := fsm.FindToken(p.backup, it.from.name)
-	token := fsm.CreateToken{ID: saved.ID, Name: saved.Name, Role: saved.Role, Hash: fsm.LastSecretOf(p.own, saved), Expires: saved.Expires}
+	token := fsm.CreateToken{ID: saved.ID, Name: saved.Name, Role: saved.Role, Hash: saved.Hash, Expires: saved.Expires}
+	if fsm.LastSecretOf(p.own, saved) != saved.Hash {
+		if saved.TermsOrZero().Personal {
+			return pipeline.Errorf(client.CodeConflict, "the secret of %s changed after the backup: its user can create a new one, which reaches the same work", it.from)
+		}
+		token.Hash = sha256.Sum256([]byte(rand.Text()))
+		p.note("%s comes without a secret, because that changed after the backup: issue a new one with 'holdfast token rotate %s'", it.to, saved.ID)
+	}
 	if saved.Terms != nil {
 		terms := *saved.Terms
 		if confined := terms.Namespace; confined != "" {

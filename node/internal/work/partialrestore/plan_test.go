@@ -481,33 +481,42 @@ func TestRestoredUserIsToldToTransferTheKeysFirst(t *testing.T) {
 	}
 }
 
-func TestTokenComesBackWithItsLastSecret(t *testing.T) {
-	for _, id := range []string{"ci", "mine"} {
-		r := newLab(t)
-		rotate := func(secret byte) {
-			r.do(fsm.CmdRotateToken, fsm.RotateToken{ID: id, Hash: [32]byte{secret}, Overlap: time.Hour, Request: fsm.RequestID{secret}})
+// guards P7
+func TestSecretThatChangedAfterTheBackupIsNotRevived(t *testing.T) {
+	r := newLab(t)
+	rotate := func(id string, secret byte) {
+		r.do(fsm.CmdRotateToken, fsm.RotateToken{ID: id, Hash: [32]byte{secret}, Overlap: time.Hour, Request: fsm.RequestID{secret}})
+	}
+	comesBack := func() (secret [32]byte, told bool) {
+		p := r.restore(only("token:ci"))
+		token, _ := fsm.FindToken(r, "ci")
+		return token.Hash, strings.Contains(strings.Join(p.notes, " "), "holdfast token rotate ci")
+	}
+	revoke := func(id string) { r.do(fsm.CmdRevokeToken, fsm.RevokeToken{ID: id}) }
+	revoke("ci")
+	if secret, told := comesBack(); secret != [32]byte{2} || told {
+		t.Errorf("a token that was never rotated has secret %x; told: %v", secret, told)
+	}
+	rotate("ci", 7)
+	for range 2 {
+		revoke("ci")
+		if secret, told := comesBack(); secret == [32]byte{2} || secret == [32]byte{7} || !told {
+			t.Errorf("a token that was rotated since has secret %x; told: %v", secret, told)
 		}
-		comesBackWith := func(secret byte) {
-			t.Helper()
-			r.restore(only("token:" + id))
-			if token, _ := fsm.FindToken(r, id); token.Hash != [32]byte{secret} || token.Rotation != nil {
-				t.Errorf("token %s has secret %d and the rotation %v, want only secret %d", id, token.Hash[0], token.Rotation, secret)
-			}
-		}
-		rotate(7)
-		for range 2 {
-			r.do(fsm.CmdRevokeToken, fsm.RevokeToken{ID: id})
-			comesBackWith(7)
-		}
+	}
+	rotate("mine", 7)
+	revoke("mine")
+	r.refuses(only("token:mine"), "its user can create a new one")
 
-		// A cluster that was itself restored may know less than the backup.
-		r.do(fsm.CmdRevokeToken, fsm.RevokeToken{ID: id})
-		earlier := r.Backup()
-		comesBackWith(7)
-		rotate(8)
-		r.backUp()
-		r.BecomeRestored(earlier)
-		r.do(fsm.CmdRotateKey, keyring.NewKey())
-		comesBackWith(8)
+	// A cluster that was itself restored may know less than the backup.
+	revoke("ci")
+	earlier := r.Backup()
+	comesBack()
+	rotate("ci", 8)
+	r.backUp()
+	r.BecomeRestored(earlier)
+	r.do(fsm.CmdRotateKey, keyring.NewKey())
+	if secret, told := comesBack(); secret != [32]byte{8} || told {
+		t.Errorf("a token that was rotated before the backup has secret %x; told: %v", secret, told)
 	}
 }
