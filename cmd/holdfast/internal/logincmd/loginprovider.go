@@ -59,11 +59,18 @@ func browserCommand(a *cli.App) []string {
 
 // openInBrowser is best effort: print the link too.
 func openInBrowser(a *cli.App, link string) {
+	if u, err := url.Parse(link); err == nil && (u.Scheme == "https" || u.Scheme == "http") {
+		startBrowser(a, link)
+	}
+}
+
+// startBrowser opens a URL or a file, which other users of the machine can see on its command line.
+func startBrowser(a *cli.App, target string) {
 	argv := browserCommand(a)
-	if u, err := url.Parse(link); err != nil || len(argv) == 0 || u.Scheme != "https" && u.Scheme != "http" {
+	if len(argv) == 0 {
 		return
 	}
-	if cmd := exec.Command(argv[0], append(argv[1:], link)...); cmd.Start() == nil {
+	if cmd := exec.Command(argv[0], append(argv[1:], target)...); cmd.Start() == nil {
 		go func() { _ = cmd.Wait() }()
 	}
 }

@@ -3,8 +3,11 @@ package logincmd
 import (
 	"context"
 	"fmt"
+	"html"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -50,8 +53,13 @@ func serveUI(ctx context.Context, a *cli.App, cl *client.Client, port uint16, op
 	if err != nil {
 		return err
 	}
-	if open {
-		openInBrowser(a, link)
+	if open && len(browserCommand(a)) > 0 {
+		remove, err := openPrivately(a, link)
+		if err != nil {
+			a.Warn("open the link yourself: %v", err)
+		} else {
+			defer remove()
+		}
 	}
 	server := &http.Server{Handler: proxy, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
@@ -59,4 +67,21 @@ func serveUI(ctx context.Context, a *cli.App, cl *client.Client, port uint16, op
 		return err
 	}
 	return nil
+}
+
+// openPrivately has the browser open a file that only this user can read, and that leads to the link.
+func openPrivately(a *cli.App, link string) (remove func(), _ error) {
+	dir, err := os.MkdirTemp("", "holdfast-ui-")
+	if err != nil {
+		return nil, err
+	}
+	remove = func() { _ = os.RemoveAll(dir) } // its link no longer works
+	const page = `<!doctype html><title>holdfast</title><meta http-equiv="refresh" content="0;url=%s"><a href="%[1]s">Open the dashboard</a>`
+	file := filepath.Join(dir, "sign-in.html")
+	if err := cli.WritePrivate(file, fmt.Appendf(nil, page, html.EscapeString(link))); err != nil {
+		remove()
+		return nil, err
+	}
+	startBrowser(a, file)
+	return remove, nil
 }
