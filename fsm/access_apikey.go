@@ -146,6 +146,7 @@ func (m *machine) dropToken(id string) bool {
 }
 
 // RotateToken gives a token a new secret. The old one works during the overlap.
+// Without one, the keys that the token has issued are suspended.
 type RotateToken struct {
 	ID      string        `cbor:"1,keyasint"`
 	Hash    [32]byte      `cbor:"2,keyasint"`
@@ -183,6 +184,9 @@ var CmdRotateToken = DefineCommand(51, "rotate_token", 2, func(tx *Tx, c *Rotate
 			return refuse(CodeConflict, "this secret of token %s was already replaced: use the new one", c.ID)
 		}
 		t.Rotation = &TokenRotation{At: tx.Now(), Previous: t.Hash, PreviousUntil: tx.Now() + int64(c.Overlap), Request: c.Request}
+		if c.Overlap == 0 {
+			tx.suspendAfterRotation(KeyOf(OwnedToken, t.ID))
+		}
 	}
 	t.Hash = c.Hash
 	tokens.Put(tx, t)

@@ -8,14 +8,19 @@ import (
 // SuspensionCauses is a set of reasons for which a key does not work. The bits are stored.
 type SuspensionCauses uint8
 
-// The causes. A transfer ends all of them.
+// The causes. A transfer ends all of them but PasswordReset.
 const (
 	IssuerDeleted    SuspensionCauses = 1 << iota // the user behind it
 	IssuerRevoked                                 // a token from which it descends
 	IssuerDisabled                                // the user behind it, until they are enabled
 	IssuerLostRights                              // some that it gives, until the issuer holds them all
 	IssuerSuspended                               // it descends from a token with IssuerLostRights
+	IssuerRotated                                 // a token from which it descends, without an overlap
+	PasswordReset                                 // of a personal token's user, until they confirm the token
 )
+
+// MayBeStolen are the causes after which a key may be one that a thief has issued.
+const MayBeStolen = IssuerRevoked | IssuerRotated
 
 // String gives the most lasting cause as a clause, or "" for none.
 func (c SuspensionCauses) String() string {
@@ -24,6 +29,10 @@ func (c SuspensionCauses) String() string {
 		return "its issuer was deleted"
 	case c&IssuerRevoked != 0:
 		return "its issuer was revoked"
+	case c&IssuerRotated != 0:
+		return "its issuer was rotated without an overlap"
+	case c&PasswordReset != 0:
+		return "its user's password was reset"
 	case c&IssuerDisabled != 0:
 		return "its issuer is disabled"
 	case c&IssuerLostRights != 0:
@@ -34,7 +43,7 @@ func (c SuspensionCauses) String() string {
 	return ""
 }
 
-// KeySuspension keeps an IssuedKey from working. It records an event, and is not derived from what the
+// KeySuspension keeps an IssuedKey or a personal token from working. It records an event, and is not derived from what the
 // issuer holds now: so a key may have roles from others, and an upgrade suspends nothing.
 type KeySuspension struct {
 	Key    string           `cbor:"1,keyasint"`
@@ -87,6 +96,47 @@ func (m *machine) suspendIssued(issuer string, cause SuspensionCauses) {
 	for k := range IssuedKeys(m) {
 		if keys[k.Key] {
 			m.setSuspension(k.Key, SuspensionOf(m, k.Key)|cause)
+		}
+	}
+}
+
+// suspendAfterRotation follows the end of a token's secret, with which a thief may have issued keys. The token itself goes on.
+func (m *machine) suspendAfterRotation(token string) {
+	if m.cluster.Level < StolenSecretLevel {
+		return
+	}
+	keys := KeysUnder(m, token)
+	if m.Principal() != token {
+		keys = m.suspendable(token)
+	}
+	for k := range IssuedKeys(m) {
+		if keys[k.Key] && k.Key != token {
+			m.setSuspension(k.Key, SuspensionOf(m, k.Key)|IssuerRotated)
+		}
+	}
+}
+
+// PersonalTokensOf returns the IDs of a user's personal tokens.
+func PersonalTokensOf(r Reader, u User) (ids []string) {
+	view := r.View()
+	for o := range TokenOrigins.Scan(view, "", "") {
+		if t, _ := FindToken(view, o.ID); o.Owner == u.Principal() && t.TermsOrZero().Personal {
+			ids = append(ids, o.ID)
+		}
+	}
+	return ids
+}
+
+// settlePersonalTokens suspends or confirms those of a user, as a PutUser asks.
+func (m *machine) settlePersonalTokens(c *PutUser) {
+	if !c.SuspendTokens && c.ConfirmToken == "" {
+		return
+	}
+	for _, id := range PersonalTokensOf(m, c.User) {
+		if c.SuspendTokens {
+			m.setSuspension(KeyOf(OwnedToken, id), PasswordReset)
+		} else if id == c.ConfirmToken {
+			m.setSuspension(KeyOf(OwnedToken, id), 0)
 		}
 	}
 }
@@ -225,7 +275,9 @@ func restoreSuspensions(tx *Tx, own View) {
 		tx.setSuspension(k.Key, SuspensionOf(own, k.Key))
 	}
 	for s := range Suspensions.Scan(tx, "", "") { // backups leave out join tokens
-		if _, exists := FindIssuedKey(tx, s.Key); !exists {
+		_, isIssued := FindIssuedKey(tx, s.Key)
+		t, _ := FindToken(tx, strings.TrimPrefix(s.Key, "token:"))
+		if !isIssued && !t.TermsOrZero().Personal {
 			Suspensions.Delete(tx, s.Key)
 		}
 	}

@@ -65,8 +65,11 @@ func TestWhatSuspendsKeys(t *testing.T) {
 			r.as("token:child", CmdRevokeToken, RevokeToken{"ci"})
 			r.setDisabled("user:bob", "ann", true)
 		}, belowCI + " spot"},
-		"a rotation":  {func(r *rig) { r.ok(CmdRotateToken, RotateToken{ID: "ci", Hash: [32]byte{2}}) }, ""},
-		"lost rights": {func(r *rig) { r.ok(CmdFollowRights, FollowRights{Lost: []string{"token:ci", "token:gone"}}) }, "guest child ci grandchild"},
+		"a rotation with an overlap": {func(r *rig) { r.rotate("user:bob", "ci", time.Hour) }, ""},
+		"a rotation without one":     {func(r *rig) { r.rotate("user:bob", "ci", 0) }, belowCI},
+		"a key rotates itself so":    {func(r *rig) { r.rotate("token:ci", "ci", 0) }, belowCI},
+		"its own key rotates it so":  {func(r *rig) { r.rotate("token:grandchild", "ci", 0) }, "guest child"},
+		"lost rights":                {func(r *rig) { r.ok(CmdFollowRights, FollowRights{Lost: []string{"token:ci", "token:gone"}}) }, "guest child ci grandchild"},
 		"the first admin token": {func(r *rig) {
 			r.issue("first", "", func(c *CreateToken) { c.Name = FirstAdminName })
 			r.issue("automation", "token:first")

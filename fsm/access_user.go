@@ -98,6 +98,10 @@ type PutUser struct {
 	Unlock      bool   `cbor:"5,keyasint,omitempty"`
 	// Disables suspends the user's keys even if they were disabled before. From SuspensionLevel.
 	Disables bool `cbor:"750,keyasint,omitempty"`
+	// SuspendTokens suspends the user's personal tokens, and ConfirmToken is the ID of one that works
+	// again. The revision keeps a confirmation from undoing a later reset. From StolenSecretLevel.
+	SuspendTokens bool   `cbor:"1820,keyasint,omitempty"`
+	ConfirmToken  string `cbor:"1821,keyasint,omitempty"`
 }
 
 func (c *PutUser) validate() error {
@@ -105,6 +109,9 @@ func (c *PutUser) validate() error {
 }
 
 func (c *PutUser) featureLevel() uint32 {
+	if c.SuspendTokens || c.ConfirmToken != "" {
+		return StolenSecretLevel
+	}
 	if c.User.RestoredFrom != (Original{}) {
 		return PartialRestoreLevel
 	}

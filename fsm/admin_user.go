@@ -40,6 +40,7 @@ var CmdPutUser = DefineCommand(75, "put_user", 2, func(tx *Tx, c *PutUser) Resul
 	} else if old.Disabled && !u.Disabled {
 		tx.resumeIssued(u.Principal())
 	}
+	tx.settlePersonalTokens(c)
 	if u.Epoch != old.Epoch {
 		endSessions(tx, u.Name, c.KeepSession)
 	}

@@ -386,3 +386,7 @@ const (
 	// PrivateInputsLevel is the feature level from which every node keeps a task's uploads and standard input from others than its owner and admins.
 	PrivateInputsLevel = 15
 )
+
+// StolenSecretLevel is the feature level from which a rotation without an overlap suspends
+// the keys that a token has issued, and a reset of a password its user's personal tokens.
+const StolenSecretLevel = 15
