@@ -15,7 +15,7 @@ type TokenRestrictions struct {
 
 // TokenRotation asks for a new secret.
 type TokenRotation struct {
-	Overlap *Duration `json:"overlap,omitempty" doc:"How long the old secret keeps working; default 1h, at most 7 days"`
+	Overlap *Duration `json:"overlap,omitempty" doc:"How long the old secret keeps working; default 1h, at most 7 days. With 0s, the keys that the token has issued are suspended"`
 }
 
 // RotateToken gives a token a new secret, which only the response contains. The
@@ -56,4 +56,9 @@ func (c *Client) PersonalTokens(ctx context.Context, opts ...CallOption) (*Token
 // RevokePersonalToken revokes one of the caller's personal tokens.
 func (c *Client) RevokePersonalToken(ctx context.Context, id string) error {
 	return c.mutate(ctx, "revoke token "+id, http.MethodDelete, "/v1/auth/tokens/"+url.PathEscape(id), nil, nil, nil)
+}
+
+// ConfirmPersonalToken makes one of the signed-in user's personal tokens work again after a reset of their password.
+func (c *Client) ConfirmPersonalToken(ctx context.Context, id string) error {
+	return c.mutate(ctx, "confirm token "+id, http.MethodPost, "/v1/auth/tokens/"+url.PathEscape(id)+"/confirm", nil, nil, nil)
 }

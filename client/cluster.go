@@ -123,7 +123,7 @@ type Token struct {
 	OwnerGone bool   `json:"owner_gone,omitempty" doc:"The owner is a disabled or deleted user"`
 	Personal  bool   `json:"personal,omitempty" doc:"The token acts as its owner, and ends with their account"`
 
-	Suspended string `json:"suspended,omitempty" doc:"Why the token does not work at present; a transfer ends that"`
+	Suspended string `json:"suspended,omitempty" doc:"Why the token does not work at present; a transfer ends that, or for a personal token its user's confirmation"`
 }
 
 // TokenRequest asks for a new token.

@@ -25,6 +25,7 @@ func (n *Node) serveEnrolment(methods *rpc.Server) {
 	admitter := &enrol.Admitter{
 		Issuer: n.issuer, Secrets: n.cfg.Join, Auth: n.auth, Audit: n.audit, Log: n.log, Version: Version(),
 		Forward: n.forward.Propose, Group: n.group, ClusterTime: n.features.ClusterTime, Servers: n.peers.Servers, AskPredecessor: n.askPredecessor,
+		OnSuspended: n.features.Pipeline.OnSuspended,
 	}
 	n.mux.Handle(transport.Join, admitter.Handler())
 	n.newRenewer()

@@ -265,7 +265,7 @@ func accountCases() []routeCase {
 		refused(http.StatusUnprocessableEntity, "{}", "logout remove-mfa renew-mfa-recovery start-step-up create-personal-token"),
 		// These change one row, whatever they name.
 		refused(http.StatusUnprocessableEntity, "{}", "bind-role unbind-role"),
-		refused(http.StatusNotFound, "{}", "revoke-session revoke-personal-token revoke-token rotate-token"),
+		refused(http.StatusNotFound, "{}", "revoke-session confirm-personal-token revoke-personal-token revoke-token rotate-token"),
 		refused(http.StatusNotFound, `{"ttl":"1h"}`, "renew-token"),
 	)
 }

@@ -90,7 +90,7 @@ func (o owner) summarize(a *cli.App, l *client.Leftovers, stopped bool) error {
 func (o owner) adviseOnSuspended(a *cli.App, l *client.Leftovers) {
 	var kinds []string
 	for _, item := range l.Items {
-		if item.Suspended != "" && !slices.Contains(kinds, item.Kind) {
+		if item.Suspended != "" && !item.Personal && !slices.Contains(kinds, item.Kind) {
 			kinds = append(kinds, item.Kind)
 		}
 	}
@@ -101,7 +101,7 @@ func (o owner) adviseOnSuspended(a *cli.App, l *client.Leftovers) {
 
 // adviseOnSuspendedKey follows a command that leaves a key suspended, although it may have been meant to end that.
 func adviseOnSuspendedKey(a *cli.App, t client.Token) {
-	if t.Suspended == "" {
+	if t.Suspended == "" || t.Personal { // no transfer moves a personal token
 		return
 	}
 	issuer := owner{kind: "user", name: strings.TrimPrefix(t.CreatedBy, "user:")} // 'user transfer' takes deleted:NAME too
@@ -175,7 +175,11 @@ func noteRemaining(ctx context.Context, a *cli.App, cl *client.Client, user owne
 	}
 	hasPersonal := slices.ContainsFunc(l.Items, func(item client.Leftover) bool { return item.Personal })
 	if hasPersonal && user.kind == "user" {
-		a.Note("their personal tokens keep working; 'holdfast user sign-out %s' ends them, and stops no work", user)
+		state := "are suspended"
+		if slices.ContainsFunc(l.Items, func(item client.Leftover) bool { return item.Personal && item.Suspended == "" }) {
+			state = "keep working"
+		}
+		a.Note("their personal tokens %s; 'holdfast user sign-out %s' ends them, and stops no work", state, user)
 	}
 	user.adviseOnSuspended(a, l)
 	return true

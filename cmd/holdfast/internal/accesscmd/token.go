@@ -31,7 +31,7 @@ func TokenCmd(a *cli.App) *cobra.Command {
   worker     only lets a machine join to run tasks`,
 		Args: cobra.ArbitraryArgs, RunE: cli.Group,
 	}
-	c.AddCommand(tokenCreateCmd(a), tokenListCmd(a), tokenRotateCmd(a), tokenRenewCmd(a), tokenRevokeCmd(a), tokenLeftoversCmd(a),
+	c.AddCommand(tokenCreateCmd(a), tokenListCmd(a), tokenRotateCmd(a), tokenRenewCmd(a), tokenConfirmCmd(a), tokenRevokeCmd(a), tokenLeftoversCmd(a),
 		transferCmd(a, "token", "TOKEN-ID", "  holdfast token transfer k7m2qx4t9a --to token:p3w6zr5n2c\n  holdfast token transfer k7m2qx4t9a --to user:bob --kind volume"))
 	return c
 }

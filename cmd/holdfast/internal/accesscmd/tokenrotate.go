@@ -20,8 +20,9 @@ connect with rotates itself. The token keeps its ID, roles, tasks and expiry,
 which 'holdfast token renew' moves. The old secret works until the overlap ends.
 Commands that are running follow their --token-file.
 
-If a token has leaked, revoke it instead: a rotation does not suspend the keys that a
-thief has issued with it. See docs/operate/leaving.md#a-key-has-leaked.`,
+During the overlap the old secret can issue no keys. If a token has leaked, revoke it,
+or give --overlap 0s: both suspend the keys that it has issued, which may be a thief's.
+See docs/operate/leaving.md#a-key-has-leaked.`,
 		Example: `  holdfast token rotate k7m2qx4t9a --overlap 1d
   holdfast token rotate --token-file ci.token --token-out ci.token --force`,
 		Args: func(c *cobra.Command, args []string) error { return cli.ExactArgs(min(len(args), 1))(c, args) },
@@ -42,7 +43,7 @@ thief has issued with it. See docs/operate/leaving.md#a-key-has-leaked.`,
 		}
 		return a.With(func(cl *client.Client) error {
 			rotate := func() (*client.NewToken, error) {
-				t, err := cl.RotateToken(c.Context(), id, client.TokenRotation{Overlap: (*client.Duration)(overlap)})
+				t, err := cl.RotateToken(client.WithNotice(c.Context(), a.WarnIfAny), id, client.TokenRotation{Overlap: (*client.Duration)(overlap)})
 				if err == nil {
 					adviseOnSuspendedKey(a, t.Token)
 				}

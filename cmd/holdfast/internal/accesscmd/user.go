@@ -176,7 +176,7 @@ func userUpdateCmd(a *cli.App) *cobra.Command {
 
 func userResetPasswordCmd(a *cli.App) *cobra.Command {
 	var stdin bool
-	c := userChangeCmd(a, "reset-password", "Set a user's password, unlock them and end their sessions", func() (client.UserUpdate, error) {
+	c := userChangeCmd(a, "reset-password", "Set a user's password, end their sessions and suspend their personal tokens", func() (client.UserUpdate, error) {
 		password, err := a.PromptNewPassword(stdin)
 		return client.UserUpdate{Password: &password}, err
 	})

@@ -85,6 +85,9 @@ func (p *Pipeline) Authenticate(ctx context.Context, cred Credential) (*Caller, 
 	if err == nil {
 		return c, nil
 	}
+	if suspended, ok := errors.AsType[*suspendedError](err); ok && p.OnSuspended != nil && !cred.Established {
+		p.OnSuspended(suspended.id, c.Source)
+	}
 	var limited interface{ RetryAfter() time.Duration }
 	if errors.As(err, &limited) { // not audited: the failures that used up the limit were
 		return nil, &Error{Code: client.CodeRateLimited, Detail: err.Error() + ": wait, and check the token", RetryAfter: limited.RetryAfter()}

@@ -24,6 +24,8 @@ type Pipeline struct {
 	State *fsm.State
 	// ActAsOwner turns the caller of a personal token into its user; nil refuses them.
 	ActAsOwner func(*Caller) error
+	// OnSuspended, if set, is told when a client has presented the right secret of a suspended token.
+	OnSuspended func(tokenID, source string)
 	// Limiter enforces the cluster-wide rate limits; nil means none.
 	Limiter Limiter
 

@@ -3,7 +3,6 @@ package pipeline
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -50,7 +49,7 @@ func (c *Caller) SetRole(name string) {
 func (p *Pipeline) Resolve(c *Caller) error {
 	v := p.view()
 	if causes := fsm.SuspensionOf(v, c.Principal); causes != 0 {
-		return fmt.Errorf("the token is suspended, because %s: ask an admin to transfer it, or for a new one", causes)
+		return &suspendedError{strings.TrimPrefix(c.Principal, "token:"), causes}
 	}
 	return p.ResolveAt(v, c)
 }

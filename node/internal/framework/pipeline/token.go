@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/auth"
 )
 
 const (
@@ -39,12 +41,42 @@ func (c *Caller) applyToken(v fsm.View, id string) error {
 func (c *Caller) Personal() bool { return c.Token.Terms != nil && c.Token.Terms.Personal }
 
 // MayIssueCredentials refuses a personal token. It has passed no second factor, and what
-// it issued would outlive its expiry, its revocation and its user's account.
+// it issued would outlive its expiry, its revocation and its user's account. It also
+// refuses the secret that a rotation has replaced, for what it issued would outlive the overlap.
 func (c *Caller) MayIssueCredentials() error {
 	if c.Personal() {
 		return Errorf(client.CodeForbidden, "a personal token cannot create tokens or users, or change how anybody signs in: run 'holdfast login', or use an admin's API token")
 	}
-	return nil
+	return c.RequireCurrentSecret(c.Token)
+}
+
+// PresentedSecret returns the hash of the token's secret that the caller has sent, if any.
+func (c *Caller) PresentedSecret() (hash [32]byte, sent bool) {
+	_, bearer, _ := strings.Cut(strings.Join(c.Authorization, ""), " ")
+	_, secret, err := auth.ParseToken(strings.TrimSpace(bearer))
+	return secret.Hash(), err == nil
+}
+
+// RequireCurrentSecret refuses to issue a credential if a rotation of the caller's token, as given, has replaced the caller's secret.
+func (c *Caller) RequireCurrentSecret(t fsm.TokenView) error {
+	if hash, sent := c.PresentedSecret(); !sent || t.Rotation == nil || hash == t.Hash {
+		return nil
+	}
+	return Errorf(client.CodeForbidden, "the rotation of token %s at %s UTC has replaced this secret, so it cannot issue keys or change how anybody signs in: use the new secret",
+		t.ID, time.Unix(0, t.Rotation.At).UTC().Format(time.DateTime))
+}
+
+// suspendedError refuses a suspended token.
+type suspendedError struct {
+	id     string
+	causes fsm.SuspensionCauses
+}
+
+func (e *suspendedError) Error() string {
+	if e.causes == fsm.PasswordReset {
+		return fmt.Sprintf("the token is suspended, because %s: if it is yours, sign in and run 'holdfast token confirm %s'", e.causes, e.id)
+	}
+	return fmt.Sprintf("the token is suspended, because %s: ask an admin to transfer it, or for a new one", e.causes)
 }
 
 // Holder returns the principal to store with a link or other derived credential, and to

@@ -40,6 +40,9 @@ type Admitter struct {
 	Log     hclog.Logger
 	Version string // of this release, for a node that is too old
 
+	// OnSuspended, if set, is told of a machine that has a suspended join token.
+	OnSuspended func(tokenID, source string)
+
 	// Forward commits an encoded command through the leader, and returns its index.
 	Forward     func(ctx context.Context, cmd []byte) (fsm.Result, uint64, error)
 	Group       Group
@@ -197,6 +200,9 @@ func (a *Admitter) admit(ctx context.Context, q *joinRequest, c fsm.AdmitNode, s
 	case fsm.CodeTokenBad, fsm.CodeNotFound:
 		return refuse("token_bad", "no such join token: it was revoked, or belongs to another cluster"), id
 	default:
+		if a.OnSuspended != nil && fsm.SuspensionOf(a.Issuer.State, fsm.KeyOf(fsm.OwnedToken, c.TokenID)) != 0 {
+			a.OnSuspended(c.TokenID, source)
+		}
 		return refuse("forbidden", "%s: %s", result.Code, result.Detail), id
 	}
 	// The peers' list below must not be older than the admission.

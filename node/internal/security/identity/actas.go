@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"holdfast/fsm"
-	"holdfast/node/internal/framework/auth"
 	"holdfast/node/internal/framework/pipeline"
 )
 
@@ -47,9 +46,8 @@ func (s *Service) CredentialVersion(c *pipeline.Caller) string {
 		return u.Epoch
 	}
 	hash := c.Token.Hash
-	_, bearer, _ := strings.Cut(strings.Join(c.Authorization, ""), " ")
-	if _, secret, err := auth.ParseToken(strings.TrimSpace(bearer)); err == nil {
-		hash = secret.Hash() // during an overlap it may be the previous one
+	if presented, sent := c.PresentedSecret(); sent {
+		hash = presented // during an overlap it may be the previous one
 	}
 	return hex.EncodeToString(hash[:])
 }

@@ -26,7 +26,10 @@
 //
 // A call never suspends the key that makes it, nor that key's own keys.
 //
-// --transfer-keys leaves the keys that an earlier revocation has suspended.
+// --transfer-keys leaves the keys that an earlier revocation or rotation has suspended.
+//
+// A rotation without an overlap is the response to a leak, so it suspends keys even for the first
+// admin token, and when a token rotates itself.
 //
 // # Second factors
 //

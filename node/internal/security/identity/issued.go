@@ -78,13 +78,13 @@ func (s *Service) takeOverFromEnded(ctx context.Context, change RightsChange) (t
 }
 
 // takeOver gives the caller those of the KeysUnder some principals that it may have. It leaves those
-// that an earlier revocation has suspended, because a thief may have issued them.
+// that an earlier revocation or rotation has suspended, because a thief may have issued them.
 func (s *Service) takeOver(ctx context.Context, change RightsChange, principals ...string) (taken int, _ error) {
 	c, view := change.Caller, s.host.State.View()
 	under := fsm.KeysUnder(view, principals...)
 	var keys []string
 	for k := range fsm.IssuedKeys(view) {
-		mayBeStolen := fsm.SuspensionOf(view, k.Key)&fsm.IssuerRevoked != 0
+		mayBeStolen := fsm.SuspensionOf(view, k.Key)&fsm.MayBeStolen != 0
 		if under[k.Key] && k.Key != change.Ends && !mayBeStolen && s.MayTransferKey(c, k.Key) == nil {
 			keys = append(keys, k.Key)
 		}
@@ -96,6 +96,17 @@ func (s *Service) takeOver(ctx context.Context, change RightsChange, principals 
 func (s *Service) MayTransferKey(c *pipeline.Caller, key string) error {
 	if lacking := Withheld(s.host.Pipeline, s.host.State.View(), c, key); len(lacking) > 0 {
 		return pipeline.Errorf(client.CodeForbidden, "%s does not hold all that it gives, such as %s: ask a cluster-wide admin", c.Principal, lacking[0])
+	}
+	return nil
+}
+
+// MayReceiveKey refuses a new issuer who could not have issued a key. It would work for whoever
+// knows its secret, in the name of somebody who cannot answer for it.
+func (s *Service) MayReceiveKey(to, key string) error {
+	view := s.host.State.View()
+	recipient, _ := ownerAt(s.host.Pipeline, view, to, "")
+	if lacking := Withheld(s.host.Pipeline, view, recipient, key); len(lacking) > 0 {
+		return pipeline.Errorf(client.CodeForbidden, "%s does not hold all that it gives, such as %s: transfer it to somebody who does, or revoke it", to, lacking[0])
 	}
 	return nil
 }
@@ -218,20 +229,28 @@ func (s *Service) ConfirmIssuer(c *pipeline.Caller, key string) error {
 	if !hasAccess || isIssued && len(Withheld(s.host.Pipeline, view, issuer, key)) > 0 {
 		return pipeline.Errorf(client.CodeForbidden, "%s lost access or a right during this request: ask an admin", c.Principal)
 	}
-	return nil
+	token, _ := fsm.FindToken(view, c.Token.ID)
+	return c.RequireCurrentSecret(token)
 }
 
 // revokePersonalTokens follows the end of a user's sessions, which could create more.
 func (s *Service) revokePersonalTokens(ctx context.Context, c *pipeline.Caller, u fsm.User) error {
-	view := s.host.State.View()
-	for o := range fsm.TokenOrigins.Scan(view, "", "") {
-		if t, _ := fsm.FindToken(view, o.ID); o.Owner != u.Principal() || !t.TermsOrZero().Personal {
-			continue
-		}
-		_, err := s.proposeAs(ctx, c.Principal, fsm.CmdRevokeToken, fsm.RevokeToken{ID: o.ID})
+	for _, id := range fsm.PersonalTokensOf(s.host.State, u) {
+		_, err := s.proposeAs(ctx, c.Principal, fsm.CmdRevokeToken, fsm.RevokeToken{ID: id})
 		if err != nil && !refusedWith(err, fsm.CodeNotFound) {
 			return err
 		}
 	}
 	return nil
+}
+
+// ConfirmPersonalToken ends the suspension of one of the caller's. The reset that caused it has ended
+// all their sessions, so the caller has signed in since.
+func (s *Service) ConfirmPersonalToken(ctx context.Context, c *pipeline.Caller, id string) error {
+	return s.updateSelf(ctx, c, func(a *account) error {
+		if fsm.SuspensionOf(s.host.State, fsm.KeyOf(fsm.OwnedToken, id)) != 0 {
+			a.effects.ConfirmToken = id
+		}
+		return nil
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,10 +23,23 @@ func (s *Service) keysNotice(ctx context.Context, change RightsChange, before fs
 		parts = append(parts, fmt.Sprintf("transferred %d key(s) to %s", taken, change.Caller.Principal))
 	}
 	if keys := s.suspendedSince(before); len(keys) > 0 {
-		parts = append(parts, fmt.Sprintf("suspended %d key(s): %s", len(keys), s.describeKeys(ctx, change.Caller, keys)),
-			"a transfer makes them work again: see docs/operate/leaving.md#suspended-keys")
+		parts = append(parts, fmt.Sprintf("suspended %d key(s): %s", len(keys), s.describeKeys(ctx, change.Caller, keys)))
+		if slices.ContainsFunc(keys, func(o fsm.Owned) bool { return o.Personal }) {
+			parts = append(parts, "a personal token works again when its user signs in and runs 'holdfast token confirm ID'")
+		}
+		if slices.ContainsFunc(keys, func(o fsm.Owned) bool { return !o.Personal }) {
+			parts = append(parts, "a transfer makes them work again: see docs/operate/leaving.md#suspended-keys")
+		}
 	}
 	return strings.Join(parts, "; ")
+}
+
+// SuspensionNotice names the keys that have been suspended since a view, or returns "". A nil Service names none.
+func (s *Service) SuspensionNotice(ctx context.Context, c *pipeline.Caller, before fsm.View) string {
+	if s == nil {
+		return ""
+	}
+	return s.keysNotice(ctx, RightsChange{Caller: c}, before, 0)
 }
 
 // suspendedSince leaves out the keys that have expired or are used up.

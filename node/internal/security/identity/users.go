@@ -213,6 +213,7 @@ func (s *Service) UpdateUser(ctx context.Context, c *pipeline.Caller, name strin
 			return err
 		}
 		a.admin = c.Principal
+		a.effects.SuspendTokens = req.Password != nil && s.host.State.Level() >= fsm.StolenSecretLevel
 		return s.apply(ctx, c, a, req)
 	})
 	if err == nil && req.SignOut {

@@ -31,6 +31,7 @@ var Feature = feature.Define(func(h *feature.Host) (*Counter, error) {
 	c := &Counter{host: h, pending: map[string]fsm.TokenUsage{}}
 	h.RPC.Handle(method, func(ctx context.Context, _ string, _ []byte) (any, error) { return c.unstored(ctx) })
 	h.Every(flushInterval, "store token usage", c.flush)
+	watchSuspended(h)
 	return c, nil
 })
 

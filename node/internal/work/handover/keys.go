@@ -1,6 +1,7 @@
 package handover
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -24,7 +25,7 @@ func (m *mover) moveKeys(ctx context.Context, kinds []fsm.OwnedKind) {
 		if o.Personal || !o.Active || key == m.To || !m.selectsKey(view, o) {
 			continue
 		}
-		err := users.MayTransferKey(m.caller, key)
+		err := cmp.Or(users.MayTransferKey(m.caller, key), users.MayReceiveKey(m.To, key))
 		if slices.Contains(behindRecipient, key) {
 			err = problem.New(client.CodeConflict, "%s descends from it: transfer it to somebody else", m.To)
 		}
@@ -42,12 +43,15 @@ func (m *mover) moveKeys(ctx context.Context, kinds []fsm.OwnedKind) {
 }
 
 // selectsKey includes what a chosen token has issued, unless a token in between was revoked.
+// Nor does it include what a rotation has suspended, because a thief may have issued that.
 func (t *Transfer) selectsKey(view fsm.View, o fsm.Owned) bool {
 	if len(t.IDs) == 0 || slices.Contains(t.IDs, o.ID) {
 		return true
 	}
+	afterRotation := o.Suspended&fsm.IssuerRotated != 0
 	for creator := range fsm.CreatorsOf(view, fsm.KeyOf(o.Kind, o.ID)) {
-		if _, exists := fsm.FindIssuedKey(view, creator); !exists {
+		wasRotated := afterRotation && fsm.SuspensionOf(view, creator)&fsm.IssuerRotated == 0
+		if _, exists := fsm.FindIssuedKey(view, creator); !exists || wasRotated {
 			break
 		}
 		if slices.Contains(t.IDs, strings.TrimPrefix(creator, "token:")) {

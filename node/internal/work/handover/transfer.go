@@ -49,10 +49,11 @@ func (t *Transfer) kinds() (kinds []fsm.OwnedKind, _ error) {
 }
 
 // checkRecipient also refuses a caller who holds less than the recipient, in whose name the work will run.
-func (t *Transfer) checkRecipient(h *feature.Host, c *pipeline.Caller) error {
+func (t *Transfer) checkRecipient(h *feature.Host, c *pipeline.Caller, kinds []fsm.OwnedKind) error {
 	recipient := &pipeline.Caller{Principal: t.To}
+	onlyKeys := !slices.ContainsFunc(kinds, func(k fsm.OwnedKind) bool { return !isKey(k) }) // a rotated token can take its own back
 	switch {
-	case t.To == t.Principal:
+	case t.To == t.Principal && !onlyKeys:
 		return problem.InvalidAt("body.to", "is the present owner")
 	case strings.HasPrefix(t.To, fsm.FormerPrincipal("")), identity.Feature.Of(h).ActAs(recipient, now(h)) != nil:
 		return problem.InvalidAt("body.to", "%s does not exist, or is disabled, suspended or expired", t.To)
@@ -69,7 +70,7 @@ func (t *Transfer) Run(ctx context.Context, h *feature.Host, c *pipeline.Caller)
 	if err != nil {
 		return client.Leftovers{}, err
 	}
-	if err := t.checkRecipient(h, c); err != nil {
+	if err := t.checkRecipient(h, c, kinds); err != nil {
 		return client.Leftovers{}, err
 	}
 	m := &mover{Transfer: t, report: newReport(t.Selection.Namespace), host: h, caller: c, rights: owners.NewRights(h), reported: map[string]bool{}}

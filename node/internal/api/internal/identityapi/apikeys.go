@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"holdfast/client"
@@ -25,7 +24,7 @@ const (
 )
 
 func (s *Routes) registerTokenRotation(server *core.Server) {
-	const description = "The token keeps its ID, and only this response contains its new secret. If the response is lost, repeat the request with the same Idempotency-Key during the overlap."
+	const description = "The token keeps its ID, and only this response contains its new secret. If the response is lost, repeat the request with the same Idempotency-Key during the overlap. Without an overlap, the keys that the token has issued are suspended."
 	core.Register(server, core.Operation{
 		ID: "rotate-token", Access: core.ForAdmin, Namespaced: true, Method: http.MethodPost, Path: "/v1/tokens/{id}/rotate", Tag: "tokens",
 		Summary: "Rotate a token", Description: description, Mutation: true, Body: client.TokenRotation{}, Problems: core.AccessProblems,
@@ -192,16 +191,14 @@ func (s *Routes) rotateToken(ctx context.Context, c *core.Call, in *rotateTokenI
 }
 
 func (s *Routes) rotateOwnToken(ctx context.Context, c *core.Call, in *core.BodyInput) (*core.Reply[client.NewToken], error) {
-	_, bearer, _ := strings.Cut(strings.Join(c.Authorization, ""), " ")
-	_, secret, err := auth.ParseToken(bearer)
-	if err != nil || c.Token.ID == "" {
+	presented, sent := c.PresentedSecret()
+	if !sent || c.Token.ID == "" {
 		return nil, problem.New(client.CodeInvalid, "this request was not made with an API token: name the token to rotate")
 	}
 	c.Target = c.Token.ID
 	if err := s.pipe.Limit(ctx, pipeline.RateAuth, "token:"+c.Token.ID); err != nil { // even a viewer writes to the log here
 		return nil, err
 	}
-	presented := secret.Hash()
 	return s.replaceTokenSecret(ctx, c, in, c.Token, &presented)
 }
 
@@ -226,7 +223,11 @@ func (s *Routes) replaceTokenSecret(ctx context.Context, c *core.Call, in *core.
 	if cmd.Request, err = s.ChangeID(c, in.Key, cmd.Overlap); err != nil {
 		return nil, err
 	}
+	before := s.state.View()
 	index, _, err := s.ProposeChange(ctx, c, fsm.CmdRotateToken, "", cmd)
+	if err == nil && cmd.Overlap == 0 {
+		c.AddNotice(s.identity.SuspensionNotice(ctx, c.Caller, before))
+	}
 	if rotated, ok := s.state.TokenByID(t.ID); ok {
 		t = rotated
 	}

@@ -38,6 +38,11 @@ func (s *Routes) registerPersonalTokens(server *core.Server) {
 		Summary: "Revoke a personal token", Description: "A signed-in user revokes any of theirs, and a personal token revokes itself.",
 		Mutation: true, Status: http.StatusNoContent, Problems: core.AccessProblems,
 	}, s.revokePersonalToken)
+	core.Register(server, core.Operation{
+		ID: "confirm-personal-token", Access: core.ForSignedIn, Method: http.MethodPost, Path: "/v1/auth/tokens/{id}/confirm", Tag: "tokens",
+		Summary: "Confirm a personal token", Description: "A signed-in user makes one of theirs work again after an admin has reset their password.",
+		Mutation: true, Status: http.StatusNoContent, Problems: core.AccessProblems,
+	}, s.confirmPersonalToken)
 }
 
 // managesToken reports whether a token is personal, and the caller is it or its user.
@@ -73,15 +78,30 @@ func (s *Routes) createPersonalToken(ctx context.Context, c *core.Call, in *core
 	return s.issueToken(ctx, c, fsm.CreateToken{Name: req.Name, Role: fsm.RoleNone, Expires: expires.UnixNano(), Terms: &terms}, "personal")
 }
 
-func (s *Routes) revokePersonalToken(ctx context.Context, c *core.Call, in *revokeInput) (*core.EmptyOutput, error) {
+// targetOwnToken makes one of the caller's personal tokens the call's target.
+func (s *Routes) targetOwnToken(ctx context.Context, c *core.Call, id string) error {
 	if _, err := s.Barrier(ctx, core.ReadParams{}); err != nil {
-		return nil, err
+		return err
 	}
-	t, _ := fsm.FindToken(s.state, in.ID)
+	t, _ := fsm.FindToken(s.state, id)
 	if !s.managesToken(c, t) {
-		return nil, problem.New(client.CodeNotFound, "you have no personal token with this ID: see holdfast token list --personal")
+		return problem.New(client.CodeNotFound, "you have no personal token with this ID: see holdfast token list --personal")
 	}
 	c.Target, c.ObjectNamespace = t.ID, tokenReach(t.TermsOrZero())
-	index, _, err := s.ProposeChange(ctx, c, fsm.CmdRevokeToken, in.Key, fsm.RevokeToken{ID: t.ID})
+	return nil
+}
+
+func (s *Routes) confirmPersonalToken(ctx context.Context, c *core.Call, in *revokeInput) (*core.EmptyOutput, error) {
+	if err := s.targetOwnToken(ctx, c, in.ID); err != nil {
+		return nil, err
+	}
+	return &core.EmptyOutput{}, s.identity.ConfirmPersonalToken(ctx, c.Caller, in.ID)
+}
+
+func (s *Routes) revokePersonalToken(ctx context.Context, c *core.Call, in *revokeInput) (*core.EmptyOutput, error) {
+	if err := s.targetOwnToken(ctx, c, in.ID); err != nil {
+		return nil, err
+	}
+	index, _, err := s.ProposeChange(ctx, c, fsm.CmdRevokeToken, in.Key, fsm.RevokeToken{ID: in.ID})
 	return &core.EmptyOutput{Freshness: core.Freshness{Index: index}}, err
 }
