@@ -7,7 +7,7 @@ import (
 
 // This file adds single things from a backup. Package node/internal/work/partialrestore decides which.
 
-// Original identifies a user, namespace or volume across restores. A restored one is created anew, so that
+// Original identifies a user, namespace, volume or workspace across restores. A restored one is created anew, so that
 // it gains nothing from a namesake that has existed in between, and records what it was. From PartialRestoreLevel.
 type Original struct {
 	Name      string `cbor:"1,keyasint"`
@@ -22,6 +22,9 @@ func (n Namespace) Original() Original { return cmp.Or(n.RestoredFrom, Original{
 
 // Original is equal for a volume and for the one that was restored from it.
 func (v Volume) Original() Original { return cmp.Or(v.RestoredFrom, Original{v.Name, v.CreatedAt}) }
+
+// Original is equal for a workspace and for the one that was restored from it under its name.
+func (w Workspace) Original() Original { return cmp.Or(w.RestoredFrom, Original{w.Name, w.CreatedAt}) }
 
 // PastOf reports what a cluster has on record of a backup's user: that they were deleted, or
 // that a whole restore has joined them with the present user of their name.

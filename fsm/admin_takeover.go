@@ -8,7 +8,7 @@ func (m *machine) holdRestoredWork() {
 		j, _ := Jobs.Get(m, a.ID.Key())
 		once := false
 		for i, step := range j.Plan.Steps {
-			once = once || !j.Steps[i].State.Terminal() && step.mustNotRepeat()
+			once = once || !j.Steps[i].State.Terminal() && step.mustNotRepeat(m.cluster.Level)
 		}
 		Holds.Put(m, HeldWork{Namespace: a.Namespace, Kind: HeldJob, Name: a.ID.String(), Once: once})
 	}
@@ -23,7 +23,7 @@ func (m *machine) holdRestoredWork() {
 			return true
 		}
 		if h := holdFor(m, t.id, &t.shape.Shape, t.spec); h.Kind != HeldJob {
-			h.Once = MustNotRepeat(&t.shape.Shape, t.spec)
+			h.Once = mustNotRepeatAt(m.cluster.Level, &t.shape.Shape, t.spec)
 			Holds.Put(m, h)
 		}
 		if t.ready {

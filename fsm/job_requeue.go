@@ -15,7 +15,7 @@ var CmdRequeueTasks = DefineCommand(59, "requeue_tasks", SlurmLevel, func(tx *Tx
 		case t.shape.OnLost == OnLostFail:
 			return refuse(CodeInvalid, "task %s must not run twice, because it has --no-requeue or --on-lost fail", id)
 		case t.owner.name != tx.Principal() && tx.mustNotRepeat(t):
-			return refuse(CodeInvalid, "task %s writes to a mount or volume, and its owner has not allowed it to run twice: ask its owner, or cancel it", id)
+			return refuse(CodeInvalid, "task %s writes to %s, and its owner has not allowed it to run twice: ask its owner, or cancel it", id, DescribeSharedState(&t.shape.Shape, t.spec))
 		}
 	}
 	for _, id := range c.Tasks {

@@ -2,7 +2,9 @@ package fsm
 
 import "slices"
 
-func (p StepPlan) mustNotRepeat() bool { return MustNotRepeat(&p.Template().Shape, p.Spec) }
+func (p StepPlan) mustNotRepeat(level uint32) bool {
+	return mustNotRepeatAt(level, &p.Template().Shape, p.Spec)
+}
 
 // Hold returns what keeps a restored job from running, if anything does.
 func (j *Job) Hold(r Reader) (HeldWork, bool) {
@@ -19,8 +21,8 @@ func (s Schedule) Hold(r Reader) (HeldWork, bool) {
 
 // mayRepeatTick reports whether catching up on a restored schedule's tick could
 // repeat what the original cluster ran between its backup and the take-over.
-func (s Schedule) mayRepeatTick(r Reader, tick int64) bool {
-	last, restored := LastRestoration(r)
+func (s Schedule) mayRepeatTick(tx *Tx, tick int64) bool {
+	last, restored := LastRestoration(tx)
 	wasTheOriginals := restored && s.CreatedAt <= last.At && tick <= max(last.At, last.TakenOverAt)
-	return wasTheOriginals && slices.ContainsFunc(s.Plan.Steps, StepPlan.mustNotRepeat)
+	return wasTheOriginals && slices.ContainsFunc(s.Plan.Steps, func(p StepPlan) bool { return p.mustNotRepeat(tx.cluster.Level) })
 }

@@ -51,11 +51,11 @@ func (s *State) ServingAttempt(user TaskID, step string) (Assignment, error) {
 	if service < 0 || !slices.Contains(j.Plan.Steps[t.shape.Step.Step].Uses, service) {
 		return Assignment{}, fmt.Errorf("task %s does not use a step %q", user, step)
 	}
-	instance := s.m.instanceOf(&j, service)
+	instance := cmp.Or(s.m.instanceOf(&j, service), s.m.stoppingInstanceOf(&j, service))
 	if instance == nil || instance.id > user { // a user is created after its instance
 		return Assignment{}, fmt.Errorf("the service %s has ended", step)
 	}
-	return Assignment{Task: instance.id, Attempt: instance.attempt, Node: instance.node.id}, nil
+	return Assignment{Task: instance.id, Attempt: instance.attempt, Node: instance.view().Node}, nil
 }
 
 // serviceOf returns the progress of the service whose current task is t.
@@ -75,6 +75,32 @@ func (m *machine) instanceOf(j *Job, service int) *task {
 		return nil
 	}
 	return t
+}
+
+// stoppingInstanceOf returns the task of a service that was cancelled with its job, while its instance is stopping.
+func (m *machine) stoppingInstanceOf(j *Job, service int) *task {
+	t, s := m.tasks.get(FindJobTask(m, StepRef{j.ID, service}, 0).ID), &j.Steps[service]
+	if t == nil || s.State != Cancelled || !m.stopping(t) || t.attempt != s.Service.Attempt {
+		return nil
+	}
+	return t
+}
+
+// hasStoppingUsers reports whether a cancelled user of a service may still send it something.
+func (m *machine) hasStoppingUsers(j *Job, service int) bool {
+	return slices.ContainsFunc(m.stoppingInJobs(), func(a stoppingAttempt) bool {
+		step := a.Charge.Step
+		return step.Job == j.ID && step.Step < len(j.Steps) && slices.Contains(j.Plan.Steps[step.Step].Uses, service)
+	})
+}
+
+// ServesStoppingUsers reports whether a service was cancelled with its job, and has users that are still stopping.
+// Its node then lets it run on.
+func (s *State) ServesStoppingUsers(service StepRef) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	j, _ := Jobs.Get(s.m, service.Job.Key())
+	return service.Step < len(j.Steps) && s.m.stoppingInstanceOf(&j, service.Step) != nil && s.m.hasStoppingUsers(&j, service.Step)
 }
 
 // failEndedService fails a service's task, unless it was dismissed and has succeeded, or may have
@@ -126,7 +152,8 @@ func (m *machine) serviceMove(j *Job, step int) (move stepMove, decided bool) {
 	case hasUsers:
 		return move, false
 	case s.Service.Attempt != 0:
-		return stepMove{dismiss: true}, true
+		awaitsUsers := m.cluster.Level >= stoppingUsersLevel && m.hasStoppingUsers(j, step)
+		return stepMove{dismiss: !awaitsUsers}, true
 	case slices.ContainsFunc(users, func(user int) bool { return j.Steps[user].State != Succeeded }):
 		return stepMove{end: Cancelled, reason: "no step is left to use it"}, true
 	}

@@ -385,6 +385,13 @@ const (
 const (
 	// PrivateInputsLevel is the feature level from which every node keeps a task's uploads and standard input from others than its owner and admins.
 	PrivateInputsLevel = 15
+	// RestoredServiceLevel is the feature level of Workspace.RestoredFrom.
+	RestoredServiceLevel = 15
+	// ServiceStateLevel is the feature level of Shape.StatelessServices, and from which the user of any
+	// other service counts as a task that writes shared files.
+	ServiceStateLevel = 15
+	// stoppingUsersLevel is the feature level from which a service is not dismissed while a user is stopping.
+	stoppingUsersLevel = 15
 )
 
 // StolenSecretLevel is the feature level from which a rotation without an overlap suspends

@@ -11,7 +11,7 @@ type Service struct {
 	Port   uint16 `cbor:"3,keyasint"`
 
 	Step      bool   `cbor:"4,keyasint,omitempty"` // it is a step of the same job
-	CreatedAt int64  `cbor:"5,keyasint,omitempty"` // it is the workspace with this Workspace.CreatedAt
+	CreatedAt int64  `cbor:"5,keyasint,omitempty"` // it is the workspace whose Original has this CreatedAt
 	Task      TaskID `cbor:"6,keyasint,omitempty"` // it is this task, during Attempt
 	Attempt   uint32 `cbor:"7,keyasint,omitempty"`
 }

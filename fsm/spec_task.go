@@ -157,6 +157,8 @@ type Shape struct {
 
 	// HasServices says that Spec.Services is not empty.
 	HasServices bool `cbor:"880,keyasint,omitempty" level:"14,services"`
+	// StatelessServices says that each of them is a step that keeps nothing of its users' requests.
+	StatelessServices bool `cbor:"881,keyasint,omitempty" level:"15,stateless"`
 
 	// Sweep starts the task after its owner's other ordinary tasks of the same priority.
 	// It changes neither its turn against other users, nor what it preempts.

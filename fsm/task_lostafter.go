@@ -137,7 +137,7 @@ func (m *machine) toleranceOf(shape *Shape, spec []byte, lost uint32) Tolerance 
 		const maxDoublings = 16 // more could overflow
 		t.Least = min(firstRerunTolerance<<min(lost-1, maxDoublings), maxDefaultLostAfter)
 	}
-	if m.cluster.Level >= RunOnceLevel && writesSharedFiles(shape, spec) {
+	if m.cluster.Level >= RunOnceLevel && writesSharedState(m.cluster.Level, shape, spec) {
 		t.Least = max(t.Least, writerTolerance)
 	}
 	return t

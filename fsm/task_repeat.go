@@ -7,25 +7,36 @@ import (
 )
 
 // This file decides which tasks may run again without being asked to. A task with only outputs
-// leaves nothing behind, but one with a writable host mount or an rw volume would write twice.
+// leaves nothing behind, but one with a writable host mount, an rw volume or a service would write twice.
 
-// writerTolerance is the least default tolerance of a task that writes shared files. It
+// writerTolerance is the least default tolerance of a task that writes shared state. It
 // outlasts a reboot of the servers, which would otherwise fail the task.
 const writerTolerance = 5 * time.Minute
 
 // MustNotRepeat reports whether a task whose command may have run needs a person's decision before
 // it runs again. It takes the shape and the encoded spec of a task, or of a step's template.
-func MustNotRepeat(s *Shape, spec []byte) bool {
+func MustNotRepeat(s *Shape, spec []byte) bool { return mustNotRepeatAt(FeatureLevel, s, spec) }
+
+func mustNotRepeatAt(level uint32, s *Shape, spec []byte) bool {
 	if s.OnLost == OnLostFail {
 		return true
 	}
-	return writesSharedFiles(s, spec) && !s.IsSlurm() && !allowsRepeats(s, spec)
+	return writesSharedState(level, s, spec) && !s.IsSlurm() && !allowsRepeats(s, spec)
 }
 
-// writesSharedFiles reports whether a task has a writable host mount or an rw volume.
-// It is false for a workspace, whose restart repeats no command.
-func writesSharedFiles(s *Shape, spec []byte) bool {
-	return (s.WritesVolume() || writesMount(spec)) && !isWorkspace(s, spec)
+// writesSharedState reports whether a task has a writable host mount, an rw volume or a service
+// that may keep what it is sent. It is false for a workspace, whose restart repeats no command.
+func writesSharedState(level uint32, s *Shape, spec []byte) bool {
+	writesService := level >= ServiceStateLevel && s.HasServices && !s.StatelessServices
+	return (s.WritesVolume() || writesMount(spec) || writesService) && !isWorkspace(s, spec)
+}
+
+// DescribeSharedState names what a task writes to, if that is why it must not be repeated.
+func DescribeSharedState(s *Shape, spec []byte) string {
+	if s.WritesVolume() || writesMount(spec) {
+		return "a mount or volume"
+	}
+	return "a service"
 }
 
 // WritesVolume reports whether a task of the shape is the one writer of some volume.
@@ -49,7 +60,7 @@ func (m *machine) mustNotRepeat(t *task) bool {
 	if m.cluster.Level < RunOnceLevel {
 		return t.shape.OnLost == OnLostFail
 	}
-	return MustNotRepeat(&t.shape.Shape, t.spec)
+	return mustNotRepeatAt(m.cluster.Level, &t.shape.Shape, t.spec)
 }
 
 // settleLoss is settle for an attempt that its worker has ended, and not its command. The task
@@ -111,7 +122,7 @@ func (m *machine) announceWriterTolerances() {
 	}
 	for _, n := range m.nodeOrder {
 		for _, t := range m.runningByID(n) {
-			if writesSharedFiles(&t.shape.Shape, t.spec) {
+			if writesSharedState(m.cluster.Level, &t.shape.Shape, t.spec) {
 				m.change(ChangeAssigned, t, n.id)
 			}
 		}

@@ -17,6 +17,8 @@ type Workspace struct {
 	SavedAt      int64  `cbor:"8,keyasint,omitempty"`
 	SavedAttempt uint32 `cbor:"9,keyasint,omitempty"`
 	ResumedFrom  int64  `cbor:"10,keyasint,omitempty"` // SavedAt when SavedAttempt started
+
+	RestoredFrom Original `cbor:"810,keyasint,omitzero"` // from RestoredServiceLevel
 }
 
 // Workspaces is keyed by namespace/name.

@@ -187,7 +187,7 @@ var CmdStartWorkspace = DefineCommand(168, "start_workspace", WorkspaceLevel, fu
 	w, _ := Workspaces.Get(tx, key)
 	state := old.endWait(tx.Now()).State
 	if restart {
-		w.CreatedAt, w.SavedAt = old.CreatedAt, old.SavedAt
+		w.CreatedAt, w.SavedAt, w.RestoredFrom = old.CreatedAt, old.SavedAt, old.RestoredFrom
 		Workspaces.Put(tx, w)
 	}
 	if !old.Durable {
