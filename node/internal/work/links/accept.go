@@ -27,10 +27,13 @@ type opening struct {
 	Target attempt.Ref `cbor:"2,keyasint"`
 	// Gang replaces both, for a GangLink.
 	Gang attempt.Ref `cbor:"3,keyasint,omitzero"`
+	// ReceiptFor asks about the connection with this reply.Number, instead of opening one.
+	ReceiptFor uint64 `cbor:"4,keyasint,omitempty"`
 }
 
 type reply struct {
 	Refusal string `cbor:"1,keyasint,omitempty"`
+	Number  uint64 `cbor:"2,keyasint,omitempty"` // 0 from a node that gives no receipts
 }
 
 // Accept is the relay.Diversion's, for a link on the node's TCP port.
@@ -61,13 +64,21 @@ func (s *Service) serve(l *link, peer string) {
 		s.serveGang(l, request.Gang, peer)
 		return
 	}
+	if request.ReceiptFor != 0 {
+		_ = rpc.WriteFrame(l, s.ports.receipt(portKey{peer, request.Use, request.ReceiptFor})) // the other node asks again
+		return
+	}
 	ctx, cancel := context.WithTimeout(s.work.Context(), dialTimeout)
 	port, refusal := s.admit(ctx, peer, request)
 	cancel()
-	_ = rpc.WriteFrame(l, reply{refusal}) // join meets the same error
-	if port != nil {
-		join(l, port)
+	if port == nil {
+		_ = rpc.WriteFrame(l, reply{Refusal: refusal}) // without it, the other node tries again
+		return
 	}
+	number, remove := s.ports.add(peer, request.Use, port)
+	defer remove()
+	_ = rpc.WriteFrame(l, reply{Number: number}) // join meets the same error
+	join(l, port)
 }
 
 // admit connects to the port that a node asks for, or returns the reason why not.
@@ -146,6 +157,7 @@ func join(l *link, port *Conn) {
 		if err == nil {
 			select {
 			case <-uploaded:
+				port.flush()
 			case <-port.closed:
 			}
 		}

@@ -1,6 +1,7 @@
 package links
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -40,6 +41,13 @@ type Conn struct {
 	closing     sync.Once
 	closed      chan struct{}
 	writeFailed atomic.Bool
+
+	// These are for delivery.go.
+	askReceipt                  func(context.Context) (receipt, error) // nil without a link, and if its node gives none
+	offered, written, confirmed atomic.Int64                           // bytes: before a write, after it, and by the last receipt
+	settled                     atomic.Bool                            // no more will be delivered
+	peerLeft                    atomic.Bool                            // a read or write has failed before Close
+	writeClosed                 atomic.Bool
 }
 
 func (s *Service) newConn(st stream, namespace string) *Conn {
@@ -54,21 +62,34 @@ func (c *Conn) Read(b []byte) (int, error) {
 	if err == nil || err == io.EOF {
 		return n, err
 	}
-	select {
-	case <-c.closed:
-	default:
+	if !c.isClosed() {
+		c.peerLeft.Store(true)
 		c.onReset()
 	}
 	return n, resetError("read", err)
 }
 
 func (c *Conn) Write(b []byte) (int, error) {
+	c.offered.Add(int64(len(b)))
 	n, err := c.stream.Write(b)
+	c.written.Add(int64(n))
 	if err != nil {
+		if !c.isClosed() {
+			c.peerLeft.Store(true)
+		}
 		c.writeFailed.Store(true)
 		return n, resetError("write", err)
 	}
 	return n, nil
+}
+
+func (c *Conn) isClosed() bool {
+	select {
+	case <-c.closed:
+		return true
+	default:
+		return false
+	}
 }
 
 // resetError has the form in which a TCP connection reports a reset.
@@ -80,7 +101,10 @@ func resetError(op string, cause error) error {
 func (c *Conn) Connected() bool { return !c.writeFailed.Load() }
 
 // CloseWrite tells the other end that it has all the data.
-func (c *Conn) CloseWrite() error { return c.stream.CloseWrite() }
+func (c *Conn) CloseWrite() error {
+	c.writeClosed.Store(true)
+	return c.stream.CloseWrite()
+}
 
 // Close never blocks.
 func (c *Conn) Close() error {

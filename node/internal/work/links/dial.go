@@ -145,20 +145,25 @@ func (d *dialer) connect(ctx context.Context, v verdict) (*Conn, string) {
 		}
 		return d.newConn(port, d.namespace), ""
 	}
-	l, err := d.openLink(ctx, destination{node: v.Ends.TargetNode, addr: v.Addr, namespace: d.namespace, relay: relayRequest{Use: d.use, Ends: v.Ends}})
+	to := destination{node: v.Ends.TargetNode, addr: v.Addr, namespace: d.namespace, relay: relayRequest{Use: d.use, Ends: v.Ends}}
+	l, err := d.openLink(ctx, to)
 	if err != nil {
 		return nil, d.reasonFor(err)
 	}
-	refusal, err := requestOpening(ctx, l, request)
+	response, err := requestOpening(ctx, l, request)
 	if err != nil {
-		refusal = d.reasonFor(err)
+		response.Refusal = d.reasonFor(err)
 	}
-	if refusal != "" {
+	if response.Refusal != "" {
 		l.Close()
-		return nil, refusal
+		return nil, response.Refusal
 	}
 	conn := d.newConn(l, d.namespace)
 	conn.Relayed = l.isRelayed()
+	if response.Number != 0 {
+		request.ReceiptFor = response.Number
+		conn.askReceipt = d.receiptAsker(to, request)
+	}
 	return conn, ""
 }
 
@@ -171,7 +176,7 @@ func (d *dialer) reasonFor(err error) string {
 }
 
 // requestOpening asks the other end of a new link to take it.
-func requestOpening(ctx context.Context, l *link, request opening) (refusal string, _ error) {
+func requestOpening(ctx context.Context, l *link, request opening) (reply, error) {
 	stop := context.AfterFunc(ctx, func() { l.Close() })
 	var response reply
 	err := rpc.WriteFrame(l, request)
@@ -180,12 +185,12 @@ func requestOpening(ctx context.Context, l *link, request opening) (refusal stri
 	}
 	inTime := stop()
 	if !inTime {
-		return "", ctx.Err()
+		return reply{}, ctx.Err()
 	}
 	if response.Refusal != "" && !slices.Contains(nodeRefusals, response.Refusal) {
-		return client.DeniedServiceUnreachable, nil // another node's words must not reach a result
+		return reply{Refusal: client.DeniedServiceUnreachable}, nil // another node's words must not reach a result
 	}
-	return response.Refusal, err
+	return response, err
 }
 
 // nodeRefusals are the reasons that a target's node gives.

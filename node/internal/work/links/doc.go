@@ -16,6 +16,7 @@
 //     nor its peer. It asks again every ten seconds, and resets the connections that the new
 //     verdict does not cover. While no server responds, the last verdict holds (grants.go).
 //   - A connection ends cleanly only if the program at its other end has ended it so.
+//   - The user's node can find out whether the server has got all that was sent (delivery.go).
 //   - A slow reader holds up no other connection (window.go).
 //   - Connections, handshakes, streams and large buffers count against their namespace's shares.
 //

@@ -37,8 +37,8 @@ func (s *Service) DialGang(ctx context.Context, peer GangPeer, mayRelay bool) (G
 	if err != nil {
 		return GangLink{}, err
 	}
-	refusal, err := requestOpening(ctx, l, opening{Gang: peer.Gang})
-	if refusal != "" {
+	response, err := requestOpening(ctx, l, opening{Gang: peer.Gang})
+	if response.Refusal != "" {
 		err = ErrGangNotReady
 	}
 	if err != nil {
@@ -55,7 +55,7 @@ func (s *Service) serveGang(l *link, gang attempt.Ref, peer string) {
 		serve = s.AdmitGang(gang, peer)
 	}
 	if serve == nil {
-		_ = rpc.WriteFrame(l, reply{client.DeniedServiceNotStarted}) // the other node dials again either way
+		_ = rpc.WriteFrame(l, reply{Refusal: client.DeniedServiceNotStarted}) // the other node dials again either way
 		return
 	}
 	if err := rpc.WriteFrame(l, reply{}); err == nil {

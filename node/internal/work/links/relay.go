@@ -114,7 +114,7 @@ func (s *Service) askToRelay(ctx context.Context, server string, to destination)
 func (s *Service) serveRelay(ctx context.Context, peer string, body []byte, from net.Conn) {
 	namespace, target, permitted := s.checkRelay(ctx, peer, body)
 	if !permitted {
-		_ = rpc.WriteFrame(from, reply{client.DeniedServiceRight}) // nobody else to tell
+		_ = rpc.WriteFrame(from, reply{Refusal: client.DeniedServiceRight}) // nobody else to tell
 		return
 	}
 	if target == s.host.NodeID {
@@ -128,7 +128,7 @@ func (s *Service) serveRelay(ctx context.Context, peer string, body []byte, from
 		if _, full := errors.AsType[*share.FullError](err); full {
 			refusal = client.DeniedNodeBusy
 		}
-		_ = rpc.WriteFrame(from, reply{refusal})
+		_ = rpc.WriteFrame(from, reply{Refusal: refusal})
 		return
 	}
 	_ = rpc.WriteFrame(from, reply{}) // the copy meets the same error

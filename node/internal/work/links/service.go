@@ -51,6 +51,7 @@ type Service struct {
 	work       *workgroup.Group
 	grants     *grantTable
 	routes     routes
+	ports      portTable
 	incoming   *share.Pool
 	handshakes *share.Pool
 	buffers    *share.Pool
