@@ -64,6 +64,21 @@ func (r Run) TimeLeft() (left time.Duration, ok bool) {
 	return max(0, r.worker.timeLeft(a)), true
 }
 
+// OutOfTime reports whether the grace of the attempt's stop has ended or, without a stop, its run timeout has
+// passed. Unlike the timeout itself, it also applies after StopTimeout.
+func (r Run) OutOfTime() bool {
+	if r.worker == nil {
+		return false
+	}
+	r.worker.mu.Lock()
+	defer r.worker.mu.Unlock()
+	a := r.attempt
+	if !a.graceEnds.IsZero() {
+		return !time.Now().Before(a.graceEnds)
+	}
+	return a.runTimeout > 0 && r.worker.timeLeft(a) <= a.overtime
+}
+
 // adoptUpdate takes the run timeout and the priority of a repeated assignment. The caller holds mu.
 func (w *Worker) adoptUpdate(a *attempt, encoded []byte) {
 	var spec fsm.Spec

@@ -17,23 +17,19 @@ const (
 	// closeIdleAfter is how long a connection waits before idle HTTP connections make way.
 	// Closing one can break a request that the task is just sending.
 	closeIdleAfter = time.Second
-
-	// drainTimeout is how long data that is on its way may take once its sender is gone.
-	drainTimeout = 2 * time.Second
-	allSenders   = 1 << 30 // more than there can be
 )
 
 // ticket is one connection's part of the limits. Its functions may be called repeatedly.
 type ticket struct {
 	leaveSlot, leavePool func()
-	sent                 func() // all that the task sent has been passed on
+	sender               *sender
 	exchange             *exchange
 }
 
 func (t ticket) release() {
 	t.leaveSlot()
 	t.leavePool()
-	t.sent()
+	t.sender.remove()
 	t.exchange.end(false)
 }
 
@@ -55,11 +51,7 @@ func (p *proxy) admit() (ticket, error) {
 }
 
 func (p *proxy) newTicket(leaveSlot, leavePool func()) ticket {
-	t := ticket{leaveSlot: leaveSlot, leavePool: leavePool, sent: func() {}, exchange: p.activity.begin()}
-	if p.senders.TryAcquire(1) { // it fails during drain
-		t.sent = sync.OnceFunc(func() { p.senders.Release(1) })
-	}
-	return t
+	return ticket{leaveSlot: leaveSlot, leavePool: leavePool, sender: p.senders.add(), exchange: p.activity.begin()}
 }
 
 func (p *proxy) awaitSlot() bool {
@@ -72,16 +64,6 @@ func (p *proxy) awaitSlot() bool {
 		p.server.SetKeepAlivesEnabled(true)
 	}
 	return taken
-}
-
-// drain passes on what a task sent just before it exited, as its kernel would.
-func (p *proxy) drain(ctx context.Context) {
-	if p.attempt.Spec.Runtime != "" {
-		p.endKernel()
-	}
-	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
-	defer cancel()
-	_ = p.senders.Acquire(ctx, allSenders) // what is left gets a reset
 }
 
 // slots enforces egress.max_connections, in order of arrival.

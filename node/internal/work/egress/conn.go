@@ -95,16 +95,9 @@ func (p *proxy) own(conn net.Conn, closed func()) *ownedConn {
 }
 
 func (p *proxy) ownAdmitted(conn net.Conn, t ticket) *ownedConn {
-	stop := context.AfterFunc(p.kernel, func() {
-		if tcpState(conn) == unix.BPF_TCP_ESTABLISHED { // its end will never come
-			t.sent()
-		}
-	})
-	c := p.own(conn, func() {
-		stop()
-		t.release()
-	})
+	c := p.own(conn, t.release)
 	c.ticket = t
+	t.sender.record(func() { t.sender.task = c })
 	return c
 }
 
@@ -127,6 +120,9 @@ func (c *ownedConn) Read(b []byte) (int, error) {
 }
 
 func (c *ownedConn) Write(b []byte) (int, error) {
+	if s := c.ticket.sender; s != nil && s.all.exited.Load() {
+		return len(b), nil // the task's closed socket would respond with a reset, and drop what it has yet to send
+	}
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	c.ticket.exchange.received(b) // first, because the next request may come before Write returns

@@ -24,6 +24,7 @@
 // reads its limits (admission.go, meter.go) once a minute.
 //
 // A connection ends cleanly only if its peer ended it so. Every other end is a reset.
+// What a task has sent is delivered before it counts as ended, or else it fails (drain.go).
 //
 // Every connection and goroutine ends with the proxy's context.
 // Lock order: proxy.changing, injector.mu, meter.mu; and recording.reading, recording.mu. The other locks are leaves.

@@ -113,7 +113,7 @@ func prepare(ctx context.Context, a *attempt.Attempt) error {
 		if a.Spec.Durable { // a workspace is stopped, and does not exit
 			p.announceCutCalls()
 		} else {
-			p.drain(ctx)
+			p.drain(ctx, exit)
 		}
 		p.close()
 		exit.Egress = a.Traffic() // a later hook may have added to it

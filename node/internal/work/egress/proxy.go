@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 
@@ -29,8 +28,6 @@ import (
 const (
 	headerTimeout  = time.Minute
 	maxHeaderBytes = 64 << 10
-	// halfCloseTimeout bounds a request whose sender may have gone: a close looks the same.
-	halfCloseTimeout = time.Minute
 	// operationsPerSecond paces connections and requests, whose cost the task's
 	// cgroup does not bear.
 	operationsPerSecond = 1000
@@ -46,9 +43,6 @@ type proxy struct {
 	loops   sync.WaitGroup
 	started chan struct{} // closed once sandbox is set
 	sandbox sandbox.Instance
-
-	kernel    context.Context // ends with a sandbox that has a kernel of its own
-	endKernel context.CancelFunc
 
 	changing sync.Mutex       // orders changes of the hosts, and guards the next two
 	gateway  *sandbox.Gateway // nil without one
@@ -71,8 +65,10 @@ type proxy struct {
 	replays       *share.Pool
 	emptyKeys     *emptyKeys
 	namespace     string
-	senders       *semaphore.Weighted // connections on which the task may have sent more
-	upstreams     atomic.Int64        // open connections to destinations
+	senders       senders
+	stallTimeout  time.Duration
+	outOfTime     func() bool
+	upstreams     atomic.Int64 // open connections to destinations
 	pace          *rate.Limiter
 	dnsPace       *rate.Limiter
 	handshakePace *rate.Limiter
@@ -97,7 +93,7 @@ func newProxy(a *attempt.Attempt, shares shares) *proxy {
 	p := &proxy{
 		attempt: a, dialer: dialer, injectors: map[outbound.Pattern]*injector{}, started: make(chan struct{}), incoming: make(chan net.Conn),
 		pool: shares.connections, windows: shares.windows, replays: shares.replays, namespace: fsm.NamespaceName(a.Spec.Shape.Namespace),
-		meter: newMeter(0), slotWait: maxSlotWait, senders: semaphore.NewWeighted(allSenders), recheck: rate.Sometimes{Interval: time.Second},
+		meter: newMeter(0), slotWait: maxSlotWait, stallTimeout: stallTimeout, outOfTime: a.OutOfTime, recheck: rate.Sometimes{Interval: time.Second},
 		emptyKeys:     shares.emptyKeys,
 		pace:          rate.NewLimiter(operationsPerSecond, operationsPerSecond),
 		handshakePace: rate.NewLimiter(operationsPerSecond, operationsPerSecond),
@@ -111,7 +107,6 @@ func newProxy(a *attempt.Attempt, shares shares) *proxy {
 	p.listServices()
 	p.activity.stopping = p.sandboxStopping
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.kernel, p.endKernel = context.WithCancel(context.Background())
 	p.plain.DialContext = p.pooledDial(dialer)
 	p.secure.DialContext = p.pooledDial(dialer)
 	p.narrow.DialContext = p.pooledDial(dialer)
@@ -265,35 +260,12 @@ func (p *proxy) forward(w http.ResponseWriter, r *http.Request, scheme string, t
 		defer release()
 	}
 	ctx := r.Context()
-	if tunnel, tunnelled := layerOf[*tunnelConn](r); tunnelled && r.TLS == nil && r.ProtoMajor == 1 {
-		var cancel context.CancelFunc
-		ctx, cancel = p.outlastHalfClose(ctx, tunnel)
-		defer cancel()
+	if conn, ok := layerOf[*ownedConn](r); ok && r.ProtoMajor == 1 {
+		var done func()
+		ctx, done = p.outlastSender(r, conn, target)
+		defer done()
 	}
 	relay.ServeHTTP(w, r.WithContext(context.WithValue(ctx, requestKey{}, ctx)))
-}
-
-// outlastHalfClose delays the end of a request's context. net/http ends it at the first EOF,
-// but a program such as nc half-closes and then waits for the response.
-func (p *proxy) outlastHalfClose(request context.Context, tunnel *tunnelConn) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(request))
-	conn, _ := unwrap[*ownedConn](tunnel)
-	stop := context.AfterFunc(request, func() {
-		defer cancel()
-		conn.ticket.sent()
-		if !isConnected(conn) {
-			return
-		}
-		select {
-		case <-time.After(halfCloseTimeout):
-		case <-ctx.Done():
-		case <-p.ctx.Done():
-		}
-	})
-	return ctx, func() {
-		stop()
-		cancel()
-	}
 }
 
 // uninjected is the RoundTripper for destinations without credentials.

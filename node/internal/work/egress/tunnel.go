@@ -96,7 +96,9 @@ func (p *proxy) tunnel(conn *tunnelConn, upstream net.Conn) {
 	defer server.Close()
 	task.ticket.exchange.leadsTo(conn.target)
 	copyUp, copyDown := copierWith(uploadBuffer), copierWith(downloadBuffer)
-	if link, ok := unwrap[*links.Conn](upstream); ok {
+	task.ticket.sender.leadsTo(upstream)
+	link, overLink := unwrap[*links.Conn](upstream)
+	if overLink {
 		copyUp, copyDown = link.Copy, link.Copy
 	}
 	var download sync.WaitGroup
@@ -107,18 +109,23 @@ func (p *proxy) tunnel(conn *tunnelConn, upstream net.Conn) {
 		if downloadErr == nil {
 			p.slots.retire(task)
 		}
+		if downloadErr == nil && overLink {
+			link.AwaitClose()
+		}
 	})
 	opening, err := p.readOpening(conn)
 	if err == nil {
 		err = copyUp(upstream, io.MultiReader(opening, conn))
 	}
 	passOnEnd(server, task, err)
-	task.ticket.sent()
+	task.ticket.sender.markSent()
 	download.Wait()
 	if err != nil || downloadErr != nil {
 		task.reset()
 		server.reset()
+		return
 	}
+	p.flush(task)
 }
 
 func copierWith(bufferBytes int) func(io.Writer, io.Reader) error {

@@ -61,8 +61,8 @@ func TestTunnelPassesOnEnds(t *testing.T) {
 		},
 		"the task's own kernel ends without a word": func(t *testing.T, p *proxy, _, server *net.TCPConn) {
 			p.attempt.Spec.Runtime = fsm.RuntimeGVisor
-			p.drain(t.Context())
-			if p.senders.TryAcquire(1) {
+			wantDrained(t, p, "")
+			if open := p.senders.copies(); len(open) != 1 || !open[0].sent {
 				t.Error("the drain waited in vain")
 			}
 			p.close()
@@ -71,7 +71,7 @@ func TestTunnelPassesOnEnds(t *testing.T) {
 		"the task sends and exits": func(t *testing.T, p *proxy, task, server *net.TCPConn) {
 			fmt.Fprint(task, "last words")
 			task.Close()
-			p.drain(t.Context())
+			wantDrained(t, p, "")
 			p.close()
 			wantRest(t, "server", server, "last words<end>")
 		},
