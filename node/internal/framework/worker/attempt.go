@@ -69,6 +69,7 @@ type attempt struct {
 	dismissed  bool          // see dismiss
 	awaitsGang bool          // see Run.AwaitGang
 
+	heldCancel chan struct{} // see Run.HoldCancel
 	keptLonger time.Duration // from exitedAt; see Run.KeepFor
 	onCancel   func()        // see Run.UntilCancelled
 
@@ -94,6 +95,10 @@ func (a *attempt) signal() {
 		if a.cancel != nil {
 			a.cancel()
 		}
+		return
+	}
+	if a.heldCancel != nil && a.isCancelledWithGrace() {
+		poke(a.heldCancel)
 		return
 	}
 	if a.graceful {

@@ -27,6 +27,28 @@ func (a *attempt) dismiss() {
 	a.sandbox.Stop(a.spec.KillGrace)
 }
 
+func (a *attempt) isCancelledWithGrace() bool { return a.forced == fsm.EndCancelled && a.graceful }
+
+// HoldCancel keeps a cancel from stopping the command until release is called, and the grace begins only then.
+// cancelled receives when one is held. A kill is never held.
+func (r Run) HoldCancel() (cancelled <-chan struct{}, release func()) {
+	w, a := r.worker, r.attempt
+	if w == nil {
+		return nil, func() {}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	a.heldCancel = make(chan struct{}, 1)
+	return a.heldCancel, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		a.heldCancel = nil
+		if a.isCancelledWithGrace() {
+			a.signal()
+		}
+	}
+}
+
 // Dismissed reports whether the attempt is being stopped only because its users have ended, and whether its grace is over.
 func (r Run) Dismissed() (dismissed, killed bool) {
 	if r.worker == nil {

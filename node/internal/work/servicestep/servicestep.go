@@ -2,7 +2,9 @@
 // attempt is ready, and fails one that ends by itself. Package fsm decides when a service starts
 // and stops, and what its end means for its job.
 //
-// Each attempt has one goroutine, which ends with its readiness or with its sandbox.
+// When a job is cancelled, its services run on until their users have stopped (cancel.go).
+//
+// Each attempt has two goroutines, which end with its sandbox at the latest.
 package servicestep
 
 import (
@@ -41,6 +43,9 @@ var reportReady = attempt.DefineMethod("service_ready", func(ctx context.Context
 
 // Hook belongs after sessions.Hook, through which it runs the check.
 func Hook(_ context.Context, a *attempt.Attempt) error {
+	if a.Spec.Shape.Service { // also the followers of a gang, which have no Readiness
+		outlastUsers(a)
+	}
 	if a.Spec.Readiness == nil {
 		return nil
 	}
