@@ -53,6 +53,7 @@ type StepSpec struct {
 	Serves       []int    `json:"serves,omitempty" maxItems:"16" doc:"TCP ports that other steps name in services. The step then starts when one of those can, and stops after the last"`
 	Ready        []string `json:"ready,omitempty" doc:"With serves: a command that is repeated in its sandbox, once the ports accept connections, until it succeeds"`
 	ReadyTimeout Duration `json:"ready_timeout,omitempty" doc:"With serves: how long its command may run without being ready; default 30m"`
+	Stateless    bool     `json:"stateless,omitempty" doc:"With serves: a repeated request does no harm, as with a model server, so a lost task that uses it runs again"`
 
 	Start *StartRules `json:"start,omitempty" doc:"Further conditions for its start"`
 }

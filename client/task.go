@@ -20,7 +20,7 @@ type TaskSpec struct {
 	Placement   string            `json:"placement,omitempty" enum:"auto,spread,pack" doc:"auto (the default) keeps large nodes, devices and ephemeral workers free; spread picks the emptiest node that fits, pack the fullest"`
 	Timeouts    Timeouts          `json:"timeouts,omitempty" doc:"Each is at most 10 years, and none is set by default"`
 	Retry       Retry             `json:"retry,omitempty" doc:"What follows a failed attempt"`
-	OnLost      string            `json:"on_lost,omitempty" enum:"retry,fail" doc:"When the worker is lost. By default the task runs again, unless it has a writable mount or an rw volume and no other option allows that; see docs/run/submit.md#what-runs-again. Returned only if it was given"`
+	OnLost      string            `json:"on_lost,omitempty" enum:"retry,fail" doc:"When the worker is lost. By default the task runs again, unless it has a writable mount, an rw volume or a service that is not stateless, and no other option allows that; see docs/run/submit.md#what-runs-again. Returned only if it was given"`
 	OutputLimit int64             `json:"output_limit_bytes,omitempty" minimum:"0" doc:"Bytes kept per attempt of standard output, and of standard error; default 64 MiB, at most 1 TiB"`
 
 	OnOutputLimit string   `json:"on_output_limit,omitempty" enum:"truncate,end" doc:"At the output limit, accept that output is dropped, or end the attempt. By default it is dropped, and a cut standard output is reported as stdout_incomplete"`
@@ -34,7 +34,7 @@ type TaskSpec struct {
 
 	Devices Devices `json:"devices,omitempty" doc:"How many units of each kind of device the task gets, as in gpu: 1, or gpu-model-t4: 1 for one model; 64 in all at most. It needs the native runtime; see docs/run/devices.md"`
 
-	LostAfter Duration `json:"lost_after,omitempty" doc:"How long an attempt keeps running while its worker cannot reach a leader, before it is suspended and may be replaced; at most 24h. The default is its namespace's, or a tenth of its age, from the lease (45s for a workspace, 5m with a writable mount or an rw volume) up to 1h"`
+	LostAfter Duration `json:"lost_after,omitempty" doc:"How long an attempt keeps running while its worker cannot reach a leader, before it is suspended and may be replaced; at most 24h. The default is its namespace's, or a tenth of its age, from the lease (45s for a workspace, 5m with a writable mount, an rw volume or a service that is not stateless) up to 1h"`
 
 	Inputs    []Input  `json:"inputs,omitempty" maxItems:"1024" doc:"Files and directories to place in /work, which becomes the working directory. Each has one of path, blob, task and url, and they may not overwrite each other's files"`
 	Outputs   []string `json:"outputs,omitempty" maxItems:"64" doc:"Paths or patterns in /work that are stored before the task can succeed"`
@@ -204,7 +204,8 @@ type Task struct {
 
 	Preemptions Preemptions `json:"preemptions,omitzero"`
 
-	Members []GangMember `json:"members,omitempty" doc:"Of a gang's latest attempt, by rank"`
+	Members  []GangMember `json:"members,omitempty" doc:"Of a gang's latest attempt, by rank"`
+	MemberOf string       `json:"member_of,omitempty" doc:"For a member of a gang other than 0: the task of member 0, which has the outputs of all"`
 
 	Earlier *EarlierAttempts `json:"earlier,omitempty" doc:"The attempts before the latest; only when a single task is fetched"`
 }

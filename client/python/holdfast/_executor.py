@@ -71,7 +71,8 @@ class Executor(concurrent.futures.Executor):
         timeout: Seconds per attempt.
         retries: Further attempts after a task crashes or reaches a limit. An exception
             is a result, and is not retried. A lost node costs no retry. The default
-            is 2, but a task with a writable mount or volume runs only once.
+            is 2, but a task with a service, or a writable mount or volume, runs only
+            once.
         preemptible: Lets other work stop a task, whose calls then run again from the
             start. That costs no retry.
         env: Environment variables of the task.

@@ -59,7 +59,7 @@ func (s *Flags) Add(f *pflag.FlagSet) {
 	f.DurationVar(&s.grace, "grace", 0, "time between SIGTERM and SIGKILL (default 5s, or 15s with --docker)")
 	f.IntVar(&s.retries, "retry", 0, "number of retries after a failure")
 	f.DurationVar(&s.backoff, "retry-backoff", 0, "delay before the first retry; doubles each time (default 1s)")
-	f.StringVar(&s.onLost, "on-lost", "", "when the worker is lost: retry or fail (default retry, but fail with a writable mount or volume)")
+	f.StringVar(&s.onLost, "on-lost", "", "when the worker is lost: retry or fail (default retry, but fail with a service, or a writable mount or volume)")
 	f.StringVar(&s.outputLimit, "output-limit", "", "output kept per attempt (default 64MiB)")
 	f.StringVar(&s.onOutputLimit, "on-output-limit", "", "at the output limit: truncate to accept the cut, or end the task (default: a cut stdout makes this command exit with 125)")
 	f.DurationVar(&s.cpuTime, "cpu-time", 0, "maximum CPU time per attempt (default no limit)")

@@ -16,6 +16,7 @@ func TestDefaultRetriesNeverAllowAWriterToRunTwice(t *testing.T) {
 		"read-only":         {client.TaskSpec{Mounts: []client.Mount{{Source: "/lab"}}, Volumes: []client.VolumeMount{{Name: "v"}}}, true},
 		"a writable mount":  {client.TaskSpec{Mounts: share}, false},
 		"an rw volume":      {client.TaskSpec{Volumes: []client.VolumeMount{{Name: "v", Mode: client.VolumeReadWrite}}}, false},
+		"a service":         {client.TaskSpec{Services: []string{"db:5432"}}, false},
 		"on_lost retry":     {client.TaskSpec{Mounts: share, OnLost: "retry"}, true},
 		"preemptible":       {client.TaskSpec{Mounts: share, Preemptible: true}, true},
 		"certain exit code": {client.TaskSpec{Mounts: share, RetryExitCodes: []int{75}}, true},

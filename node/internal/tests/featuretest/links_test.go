@@ -123,6 +123,17 @@ func TestLinksBetweenAllKindsOfNodes(t *testing.T) {
 		}
 	})
 
+	t.Run("delivery", func(t *testing.T) {
+		for _, to := range []*nodetest.Node{open, server, hidden} { // within a node, directly and relayed
+			checkDeliveryAtExit(t, cl, open, to)
+		}
+	})
+
+	t.Run("a lost user", func(t *testing.T) {
+		checkLostUser(t, server, open, false)
+		checkLostUser(t, server, open, true)
+	})
+
 	t.Run("workspaces", func(t *testing.T) {
 		exec := func(workspace string, command []string) *client.ExecResult {
 			t.Helper()

@@ -144,7 +144,7 @@ func findTarget(h *feature.Host, user *attempt.Task, service fsm.Service) (*fsm.
 
 func findWorkspace(state *fsm.State, user *attempt.Task, service fsm.Service) (fsm.WorkspaceRecord, bool) {
 	w, exists := state.Workspace(user.Namespace() + "/" + service.Target)
-	return w, exists && w.CreatedAt == service.CreatedAt
+	return w, exists && w.Original().CreatedAt == service.CreatedAt
 }
 
 // findAttempt is findTarget for one attempt of a task.

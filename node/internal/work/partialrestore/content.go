@@ -93,6 +93,9 @@ func addWorkspace(p *plan, it *item) error {
 		Namespace: it.to.namespace, Name: it.to.name, Owner: saved.Owner, Task: p.work.freshTask(),
 		IdleTimeout: saved.IdleTimeout, Blob: saved.Blob, SavedAt: saved.SavedAt,
 	}
+	if w.Name == saved.Name && p.state.Level() >= fsm.RestoredServiceLevel { // those who use it as a service know it by both
+		w.RestoredFrom = saved.Original()
+	}
 	state := fsm.WorkspaceState{
 		Namespace: w.Namespace, Name: w.Name, Labels: saved.State.Labels, AutoResume: saved.State.AutoResume,
 		InMemory: saved.State.InMemory, InputsSaved: saved.SaveHasInputs(),

@@ -43,3 +43,11 @@ func MembersOf(v *fsm.TaskView) (members []client.GangMember) {
 	}
 	return members
 }
+
+// memberOf returns the ID of member 0 for a follower, and otherwise "".
+func memberOf(v *fsm.TaskView) string {
+	if v.Shape == nil || !v.Shape.Gang.Follows() {
+		return ""
+	}
+	return v.Shape.Gang.First.String()
+}

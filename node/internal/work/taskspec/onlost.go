@@ -39,8 +39,11 @@ func explainFatalLoss(v *fsm.TaskView, r *client.TaskResult) {
 	}
 	advice := "it has --on-lost fail, so it did not run again: to repeat it, " + again
 	if v.Shape.OnLost != fsm.OnLostFail {
-		advice = "it did not run again, because it may have written to a mount or volume: check those files, then " + again +
+		advice = "it did not run again, because it may have written to " + fsm.DescribeSharedState(v.Shape, v.SpecBytes) + ": check that, then " + again +
 			". With --on-lost retry, a task runs again by itself"
+		if v.Shape.HasServices && !v.Shape.StatelessServices && v.Shape.Step.Job != 0 {
+			advice += "; a service step that a repeat cannot harm can say stateless: true"
+		}
 	}
 	r.Message = advice
 	if cause := v.Result.Message; cause != "" {

@@ -134,7 +134,7 @@ func namesHost(spec *fsm.Spec, name string) bool {
 // bindService finds what a target's name stands for now. Of a queued task, it takes the next attempt.
 func (s *Admitter) bindService(namespace string, service *fsm.Service) error {
 	if w, ok := s.Host.State.Workspace(namespace + "/" + service.Target); ok {
-		service.CreatedAt = w.CreatedAt
+		service.CreatedAt = w.Original().CreatedAt
 		return nil
 	}
 	id, _ := fsm.ParseTaskID(service.Target) // no task has the ID 0
@@ -156,11 +156,30 @@ func (s *Admitter) bindService(namespace string, service *fsm.Service) error {
 	case spec.Network == fsm.NetworkNone:
 		return fmt.Errorf("task %s has no network", id)
 	}
-	service.Task, service.Attempt = id, task.Attempt
-	if task.State == fsm.Queued {
-		service.Attempt++
-	}
+	service.Task, service.Attempt = id, presentAttempt(task)
 	return nil
+}
+
+// presentAttempt is the one that runs, or the next of a queued task.
+func presentAttempt(task *fsm.TaskView) uint32 {
+	if task.State == fsm.Queued {
+		return task.Attempt + 1
+	}
+	return task.Attempt
+}
+
+// RebindServices moves a stored spec's services to the present attempts of their tasks, and returns those
+// that have changed. The spec must then be admitted again.
+func (s *Admitter) RebindServices(spec *fsm.Spec) (changed []fsm.Service) {
+	for i := range spec.Services {
+		service := &spec.Services[i]
+		target, _ := s.findTarget(fsm.NamespaceName(spec.Shape.Namespace), *service)
+		if task := target.task; task != nil && !task.State.Terminal() && presentAttempt(task) != service.Attempt {
+			service.Attempt = presentAttempt(task)
+			changed = append(changed, *service)
+		}
+	}
+	return changed
 }
 
 // ErrTargetGone means that a service's workspace was deleted, or that its task is no longer known.
@@ -202,5 +221,5 @@ func (s *Admitter) findTarget(namespace string, service fsm.Service) (serviceTar
 	}
 	w, ok := s.Host.State.Workspace(namespace + "/" + service.Target)
 	resource.Kind, resource.Owner = "workspace", w.Owner
-	return serviceTarget{action: ConnectPort, resource: resource, workspace: w}, ok && service.CreatedAt != 0 && w.CreatedAt == service.CreatedAt
+	return serviceTarget{action: ConnectPort, resource: resource, workspace: w}, ok && service.CreatedAt != 0 && w.Original().CreatedAt == service.CreatedAt
 }

@@ -24,7 +24,9 @@ func UsersOfTask(state *fsm.State, task *fsm.TaskView) *client.ServiceUsers {
 
 // UsersOfWorkspace returns the running work that has a workspace among its services, or nil.
 func UsersOfWorkspace(state *fsm.State, w fsm.Workspace) *client.ServiceUsers {
-	return usersOf(state, w.Namespace, func(_ *fsm.TaskView, s fsm.Service) bool { return s.Target == w.Name && s.CreatedAt == w.CreatedAt })
+	return usersOf(state, w.Namespace, func(_ *fsm.TaskView, s fsm.Service) bool {
+		return s.Target == w.Name && s.CreatedAt == w.Original().CreatedAt
+	})
 }
 
 func usersOf(state *fsm.State, namespace string, isTarget func(user *fsm.TaskView, s fsm.Service) bool) *client.ServiceUsers {

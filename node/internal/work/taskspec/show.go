@@ -25,7 +25,7 @@ func ShowTask(c *pipeline.Caller, v *fsm.TaskView, withSpec bool) (*client.Task,
 		ID: v.ID.String(), State: display.Name(display.StateNames, v.State), Name: spec.Name, Namespace: display.NamespaceOf(v), Owner: v.Owner,
 		Attempt: int(v.Attempt), Failures: int(v.Failures), Lost: int(v.Lost), Node: string(v.Node), SubmittedAt: display.Time(v.SubmittedAt),
 		StartedAt: display.OptionalTime(v.StartedAt), FinishedAt: display.OptionalTime(v.FinishedAt), RetryAt: display.OptionalTime(v.RetryAt),
-		Result: ResultOf(v), Index: v.Index, Workspace: spec.Workspace, Members: MembersOf(v),
+		Result: ResultOf(v), Index: v.Index, Workspace: spec.Workspace, Members: MembersOf(v), MemberOf: memberOf(v),
 	}
 	showJob(&spec, t)
 	display.AddPreemptions(&t.Preemptions, v.Preemptions)

@@ -88,6 +88,9 @@ func (m *Manager) Plan(ctx context.Context, c *pipeline.Caller, spec *client.Job
 			return nil, p
 		}
 	}
+	if p := m.requireStatelessLevel(spec); p != nil {
+		return nil, p
+	}
 	if p := planServices(spec, plan, prefix); p != nil {
 		return nil, p
 	}

@@ -47,6 +47,10 @@ func (m *Manager) PlanRerun(ctx context.Context, c *pipeline.Caller, j *fsm.Job,
 	if p != nil {
 		return nil, p
 	}
+	restarted, p := m.followRestartedServices(j, rerun, cmd.Specs)
+	if p != nil {
+		return nil, p
+	}
 	if p := m.readmitRerun(c, j, rerun, cmd.Specs); p != nil {
 		return nil, p
 	}
@@ -62,7 +66,7 @@ func (m *Manager) PlanRerun(ctx context.Context, c *pipeline.Caller, j *fsm.Job,
 	if err := checkpoints.complete(ctx); err != nil {
 		return nil, err
 	}
-	return &Rerun{Command: cmd, Warnings: slices.Concat(keptWithOldInputs(j, rerun, req.Inputs), repeatedForServices(j, rerun, req))}, nil
+	return &Rerun{Command: cmd, Warnings: slices.Concat(keptWithOldInputs(j, rerun, req.Inputs), repeatedForServices(j, rerun, req), restarted)}, nil
 }
 
 // requireSameVolumes refuses a rerun that would mix the versions of a volume. It also has the state machine

@@ -31,29 +31,81 @@ func planServices(job *client.JobSpec, plan *fsm.JobPlan, prefix string) *proble
 			planUses(job, plan, i, f)
 		}
 		readiness := convertReadiness(&job.Steps[i], step, f)
-		if readiness == nil {
+		if readiness == nil && len(step.Uses) == 0 {
 			continue
 		}
 		spec := step.Template()
-		spec.Readiness, spec.Shape.Service = readiness, true
-		spec.Shape.Gang.EndsWithFirst = spec.Shape.Gang.Size > 0 // the end of its users stops member 0
-		if spec.Shape.LostAfter == 0 {                           // or else a few seconds without a network would fail the job
-			spec.Shape.MinLostAfter = max(spec.Shape.MinLostAfter, fsm.WorkspaceLostAfter)
+		spec.Shape.StatelessServices = usesOnlyStateless(job, spec)
+		if readiness != nil {
+			makeService(spec, readiness)
 		}
 		sub, p := taskspec.Encode(spec)
 		if p != nil {
 			return p
 		}
-		step.Spec, step.Serves = sub.Spec, true
+		step.Spec, step.Serves = sub.Spec, readiness != nil
 	}
 	return f.Problem()
+}
+
+func makeService(spec *fsm.Spec, readiness *fsm.Readiness) {
+	spec.Readiness, spec.Shape.Service = readiness, true
+	spec.Shape.Gang.EndsWithFirst = spec.Shape.Gang.Size > 0 // the end of its users stops member 0
+	if spec.Shape.LostAfter == 0 {                           // or else a few seconds without a network would fail the job
+		spec.Shape.MinLostAfter = max(spec.Shape.MinLostAfter, fsm.WorkspaceLostAfter)
+	}
+}
+
+// usesOnlyStateless is false for a spec without services. Nothing is known of a workspace or a task.
+func usesOnlyStateless(job *client.JobSpec, spec *fsm.Spec) bool {
+	mayKeepState := func(s fsm.Service) bool { return !s.Step || !job.Steps[stepNamed(job, s.Target)].Stateless }
+	return len(spec.Services) > 0 && !slices.ContainsFunc(spec.Services, mayKeepState)
+}
+
+// requireStatelessLevel refuses stateless while some node would not understand the specs of its users.
+func (m *Manager) requireStatelessLevel(job *client.JobSpec) *problem.Error {
+	if !slices.ContainsFunc(job.Steps, func(s client.StepSpec) bool { return s.Stateless }) {
+		return nil
+	}
+	if r := m.Host.State.RequireLevel(fsm.ServiceStateLevel, "the step field stateless"); r.Code != fsm.OK {
+		return problem.New(client.CodeConflict, "%s", r.Detail)
+	}
+	return nil
+}
+
+// followRestartedServices gives the steps that run again the present attempts of the tasks that they use as services.
+// specs is as RerunJob.Specs, and is changed.
+func (m *Manager) followRestartedServices(j *fsm.Job, rerun *fsm.Rerun, specs [][]byte) (warnings []string, _ *problem.Error) {
+	for i, step := range j.Plan.Steps {
+		if !rerun.Reopens(i) {
+			continue
+		}
+		if specs[i] != nil {
+			step.Spec = specs[i]
+		}
+		spec := step.Template()
+		restarted := m.Specs.RebindServices(spec)
+		if len(restarted) == 0 {
+			continue
+		}
+		sub, p := taskspec.Encode(spec)
+		if p != nil {
+			return nil, p
+		}
+		specs[i] = sub.Spec
+		for _, service := range restarted {
+			warnings = append(warnings, fmt.Sprintf("task %s has restarted, so step %s now reaches another attempt of it, number %d, which may lack what was sent to the earlier one",
+				service.Target, step.Name, service.Attempt))
+		}
+	}
+	return slices.Compact(warnings), nil
 }
 
 // convertReadiness returns nil for a step that serves nothing.
 func convertReadiness(step *client.StepSpec, plan *fsm.StepPlan, f *problem.Faults) *fsm.Readiness {
 	switch {
-	case len(step.Serves) == 0 && (len(step.Ready) > 0 || step.ReadyTimeout != 0):
-		f.Add("serves", "is missing: ready and ready_timeout apply only to a step that serves ports")
+	case len(step.Serves) == 0 && (len(step.Ready) > 0 || step.ReadyTimeout != 0 || step.Stateless):
+		f.Add("serves", "is missing: ready, ready_timeout and stateless apply only to a step that serves ports")
 		return nil
 	case len(step.Serves) == 0:
 		return nil
