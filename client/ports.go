@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httputil"
+	"net/url"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -69,7 +70,29 @@ func (c *Client) DialWorkspace(ctx context.Context, name string, port int) (conn
 
 // DialTask is DialWorkspace for a running task.
 func (c *Client) DialTask(ctx context.Context, id string, port int) (*PortConn, error) {
-	return c.dialPort(ctx, taskPath(id, "")+"/ports/"+strconv.Itoa(port))
+	return c.dialPort(ctx, taskPortPath(id, port))
+}
+
+// CheckDialWorkspace returns the refusal that DialWorkspace would get for lack of a right. It connects to nothing.
+func (c *Client) CheckDialWorkspace(ctx context.Context, name string, port int) error {
+	return c.checkDial(ctx, portPath(name, port))
+}
+
+// CheckDialTask is CheckDialWorkspace for a task, which need not run yet.
+func (c *Client) CheckDialTask(ctx context.Context, id string, port int) error {
+	return c.checkDial(ctx, taskPortPath(id, port))
+}
+
+func taskPortPath(id string, port int) string {
+	return taskPath(id, "") + "/ports/" + strconv.Itoa(port)
+}
+
+func (c *Client) checkDial(ctx context.Context, path string) error {
+	r := request{
+		method: http.MethodPost, path: path + "/connect", query: url.Values{"dry_run": {"true"}},
+		header: http.Header{"Content-Type": {"application/octet-stream"}},
+	}
+	return c.unary(ctx, "connect to port", r, nil, nil, c.cfg.Timeout)
 }
 
 func (c *Client) dialPort(ctx context.Context, path string) (conn *PortConn, err error) {

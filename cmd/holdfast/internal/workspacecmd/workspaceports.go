@@ -61,7 +61,7 @@ time, and further ones wait.`,
 	}
 	return forwardCmd(a, c, func(ctx context.Context, cl *client.Client, name string) (portTarget, error) {
 		_, err := cl.Workspace(ctx, name)
-		return portTarget{name: name, dial: cl.DialWorkspace}, err
+		return portTarget{name: name, check: cl.CheckDialWorkspace, dial: cl.DialWorkspace}, err
 	})
 }
 
@@ -96,13 +96,14 @@ local port.`,
 			}
 			return err
 		}
-		return portTarget{id, cl.DialTask, awaitEnd}, nil
+		return portTarget{id, cl.CheckDialTask, cl.DialTask, awaitEnd}, nil
 	})
 }
 
 // portTarget is the workspace or task to which ports are forwarded.
 type portTarget struct {
 	name     string
+	check    func(ctx context.Context, name string, port int) error
 	dial     func(ctx context.Context, name string, port int) (*client.PortConn, error)
 	awaitEnd func(context.Context) error // nil for a workspace, which starts again
 }
@@ -126,6 +127,11 @@ func forwardCmd(a *cli.App, c *cobra.Command, find func(context.Context, *client
 		return a.With(func(cl *client.Client) error {
 			target, err := find(c.Context(), cl, args[0])
 			if err != nil {
+				return err
+			}
+			err = target.check(c.Context(), target.name, all[0].Port) // the right is for all ports
+			isOlderServer := client.HasCode(err, client.CodeInvalid)  // it refuses only each connection
+			if err != nil && !isOlderServer {
 				return err
 			}
 			for _, f := range all {

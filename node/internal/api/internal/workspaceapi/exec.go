@@ -59,6 +59,15 @@ func (s *Routes) registerExec(server *core.Server) {
 }
 
 func (s *Routes) openTask(ctx context.Context, c *core.Call, name string) (*sessions.Session, error) {
+	task, err := s.findTask(ctx, c, name)
+	if err != nil {
+		return nil, err
+	}
+	s.endWithAccount(c, task)
+	return s.manager.OpenTask(ctx, s.request(c), task)
+}
+
+func (s *Routes) findTask(ctx context.Context, c *core.Call, name string) (*fsm.TaskView, error) {
 	id, err := core.TaskID(name)
 	if err != nil {
 		return nil, err
@@ -71,8 +80,7 @@ func (s *Routes) openTask(ctx context.Context, c *core.Call, name string) (*sess
 	if !ok {
 		return nil, core.NoTask(id)
 	}
-	s.endWithAccount(c, task)
-	return s.manager.OpenTask(ctx, s.request(c), task)
+	return task, nil
 }
 
 // reopenTask has the caller of a resumable command try again for as long as the task counts as running.

@@ -36,19 +36,43 @@ type PortPath struct {
 	Port int `path:"port" minimum:"1" maximum:"65535"`
 }
 
-type taskPortPath struct {
-	core.TaskPath
-	Port int `path:"port" minimum:"1" maximum:"65535"`
+type connectInput struct {
+	PortPath
+	DryRun bool `query:"dry_run" doc:"Only check the right to connect"`
 }
 
-func (s *Routes) connectPort(ctx context.Context, c *core.Call, in *PortPath) (*core.Written, error) {
+type taskPortPath struct {
+	core.TaskPath
+	Port   int  `path:"port" minimum:"1" maximum:"65535"`
+	DryRun bool `query:"dry_run" doc:"Only check the right to connect"`
+}
+
+// endCheck responds to a dry run.
+func endCheck(c *core.Call, refusal error) (*core.Written, error) {
+	if refusal == nil {
+		c.W.Begin(core.Octets)
+	}
+	return nil, refusal
+}
+
+func (s *Routes) connectPort(ctx context.Context, c *core.Call, in *connectInput) (*core.Written, error) {
 	c.Target = fmt.Sprintf("%s/%s:%d", c.Namespace, in.Name, in.Port)
+	if in.DryRun {
+		return endCheck(c, s.manager.CheckPorts(ctx, s.request(c), in.Name))
+	}
 	return s.relayPort(ctx, c, in.Port, func(req *sessions.Request) (*sessions.Session, error) {
 		return s.manager.Enter(ctx, s.request(c), in.Name, req)
 	})
 }
 
 func (s *Routes) connectTaskPort(ctx context.Context, c *core.Call, in *taskPortPath) (*core.Written, error) {
+	if in.DryRun {
+		task, err := s.findTask(ctx, c, in.ID)
+		if err != nil {
+			return nil, err
+		}
+		return endCheck(c, s.manager.CheckTaskPorts(s.request(c), task))
+	}
 	return s.relayPort(ctx, c, in.Port, func(*sessions.Request) (*sessions.Session, error) {
 		session, err := s.openTask(ctx, c, in.ID)
 		c.Target += fmt.Sprint(":", in.Port)

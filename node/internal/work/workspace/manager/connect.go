@@ -10,7 +10,6 @@ import (
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
-	"holdfast/node/internal/lib/display"
 	"holdfast/node/internal/security/owners"
 	"holdfast/node/internal/storage/workdir"
 	"holdfast/node/internal/work/pools"
@@ -187,10 +186,7 @@ func sessionUser(c *Request, task *fsm.TaskView) (string, *problem.Error) {
 // OpenTask authorizes the request and connects to any running task.
 func (m *Manager) OpenTask(ctx context.Context, c *Request, task *fsm.TaskView) (*sessions.Session, error) {
 	id := task.ID
-	if err := m.authorizeOwned(c, c.Action, pipeline.Resource{Kind: "task", Name: id.String(), Owner: task.Owner, Namespace: display.NamespaceOf(task)}); err != nil {
-		return nil, err
-	}
-	if err := m.Specs.MayUseAccount(c.Caller, task); err != nil {
+	if err := m.authorizeTask(c, task); err != nil {
 		return nil, err
 	}
 	session, err := m.OpenAttempt(ctx, c, id, attemptWait)
