@@ -139,7 +139,9 @@ var workdirHook = workdir.Hook(workcopy.ShareInput)
 var inputSources = []workdir.DefinedInputs{jobs.InputsFromItems, jobs.InputsFromSteps, workspace.InputsFromLastSave}
 
 // resumers upload the parts of the results that the node has stored before a restart.
-var resumers = map[string]attempt.Resumer{workdir.PartKind: workdir.Resume, volumes.PartKind: volumes.Resume}
+var resumers = map[string]attempt.Resumer{
+	workdir.PartKind: workdir.Resume, volumes.PartKind: volumes.Resume, gang.PartKind: gang.Resume, workdir.GangPartKind: workdir.ResumeGang,
+}
 
 // These tell lower layers about the features above them. They apply to the whole process, so a
 // program that opens stored state without starting a node has them too.

@@ -69,6 +69,10 @@ func checkStoredFiles(t *testing.T, signal syscall.Signal) {
 		"volume":  run("volume", "--output out --volume data:/data:rw", write+"; echo changed >/data/file"),
 		"bucket":  run("bucket", "--output out --output-to s3://lab/results/", write),
 	}
+	const gangRuns = 4 // the members of two gangs
+	tasks["gang"] = run("gang", "--gang 2 --output out", `test $HOLDFAST_RANK = 0 || { echo other >out; exit; }; `+write)
+	plainGang := run("plain-gang", "--gang 2", "echo $HOLDFAST_RANK")
+	commands := len(tasks) + gangRuns // one gang is among the tasks, and the Slurm job is not
 	job := ada.run("slurm sbatch --parsable -o /dev/null --wrap", script("slurm", "srun sh -c 'exit 4'; true"))
 	runs := func() int {
 		text, _ := os.ReadFile(filepath.Join(shared, "runs")) // missing before the first
@@ -83,10 +87,10 @@ func checkStoredFiles(t *testing.T, signal syscall.Signal) {
 			return nil
 		})
 	}
-	await("all commands to start", func() bool { return runs() == len(tasks)+1 })
+	await("all commands to start", func() bool { return runs() == commands })
 	kill(t, server)
 	ada.write("go", "")
-	await("all results to be stored", func() bool { return storedResults(worker.Log()) == len(tasks)+1 })
+	await("all results to be stored", func() bool { return storedResults(worker.Log()) == commands })
 	if err := worker.Signal(signal); err != nil {
 		t.Fatal(err)
 	}
@@ -114,6 +118,12 @@ func checkStoredFiles(t *testing.T, signal syscall.Signal) {
 			t.Errorf("%s: the output is %q, %v, and the log has %d bytes", name, out, err, len(logs))
 		}
 	}
+	if other, err := os.ReadFile(filepath.Join(admin.home, "gang", "member-1", "out")); string(other) != "other\n" {
+		t.Errorf("the output of member 1 is %q, %v", other, err)
+	}
+	if task := wait(t, ctx, cl, plainGang, "succeeded"); task.Attempt != 1 || admin.run("logs", plainGang) != "0\n1" {
+		t.Errorf("the gang without outputs: %s", describe(task))
+	}
 	if object, _ := bucket.Get("results/out"); string(object) != "a secret2\n" {
 		t.Errorf("the bucket has %v", bucket.Keys(""))
 	}
@@ -125,7 +135,7 @@ func checkStoredFiles(t *testing.T, signal syscall.Signal) {
 		t.Errorf("the Slurm job is %s", record)
 	}
 	await("the stored files to go", func() bool { return len(parts()) == 0 })
-	if runs() != len(tasks)+1 {
+	if runs() != commands {
 		t.Errorf("%d commands have run", runs())
 	}
 }

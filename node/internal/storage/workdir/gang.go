@@ -45,8 +45,34 @@ var listMemberOutputs = attempt.DefineMethod("blobs.member_outputs", func(ctx co
 	return list, nil
 }).Bulk(time.Minute).WhileStopping()
 
-// addMembers has the archive of member 0 begin with those of the others. It reports whether that should be stored.
-func (o *outputFiles) addMembers(ctx context.Context, a *attempt.Attempt, exit *worker.Exit) (store bool) {
+// GangPartKind is PartKind for member 0. The part has only its own outputs, because the others may still run.
+const GangPartKind = "gang-outputs"
+
+// ResumeGang is the attempt.Resumer of GangPartKind.
+func ResumeGang(ctx context.Context, a *attempt.Attempt, open func() (io.ReadCloser, error), exit *worker.Exit) {
+	members := followersArchives(ctx, a, exit)
+	if members == nil {
+		return
+	}
+	if err := storeOrKeep(ctx, a, concatenate(members, storedArchive(open))); err != nil {
+		failToStore(a, err, exit)
+	}
+}
+
+func concatenate(first, second blob.Source) blob.Source {
+	return func(w io.Writer) error {
+		if err := first(w); err != nil {
+			return err
+		}
+		return second(w)
+	}
+}
+
+// followersArchives returns what the archive of member 0 begins with, once the others have ended. It is nil if nothing should be stored.
+func followersArchives(ctx context.Context, a *attempt.Attempt, exit *worker.Exit) blob.Source {
+	if a.Preempted() && !a.Spec.Resume { // while it waited for them; see storeOutputs
+		return nil
+	}
 	k := newKeeper(a)
 	defer k.hide()
 	var members []resolvedInput
@@ -56,12 +82,12 @@ func (o *outputFiles) addMembers(ctx context.Context, a *attempt.Attempt, exit *
 	})
 	if err != nil {
 		failToStore(a, err, exit)
-		return false
+		return nil
 	}
 	if incomplete := len(members) < int(a.Spec.Shape.Gang.Size)-1; incomplete && a.Spec.Resume && !succeeded(exit) {
-		return false // the previous checkpoint has the part of every member
+		return nil // the previous checkpoint has the part of every member
 	}
-	o.members = func(w io.Writer) error {
+	return func(w io.Writer) error {
 		for _, in := range members {
 			content := io.MultiReader(bytes.NewReader(in.Data), blobs.Feature.Of(a.Host).Fetch(ctx, a, in.Manifest))
 			if _, err := io.CopyN(w, content, int64(len(in.Data))+in.Manifest.Size-tarTrailerBytes); err != nil {
@@ -70,7 +96,6 @@ func (o *outputFiles) addMembers(ctx context.Context, a *attempt.Attempt, exit *
 		}
 		return nil
 	}
-	return true
 }
 
 // rankOfDir returns whose directory in a gang's outputs has a path. That is member 0 unless it is another's.

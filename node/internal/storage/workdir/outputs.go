@@ -71,9 +71,14 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, dir *os.Root, maxByte
 		}
 	}
 	if files.declared && a.Spec.Shape.Gang.Members() > 1 {
-		if store := files.addMembers(ctx, a, exit); !store {
-			return
-		}
+		part := worker.Part{Kind: GangPartKind, Spool: files.spool}
+		a.Upload(part, func(ctx context.Context, exit *worker.Exit) {
+			files.members = followersArchives(ctx, a, exit)
+			if files.members != nil {
+				files.store(ctx, a, exit)
+			}
+		})
+		return
 	}
 	if files.declared || a.Spec.OutputTo != nil {
 		part := worker.Part{Kind: PartKind, Spool: files.spool}
@@ -92,7 +97,7 @@ type outputFiles struct {
 	credentials *inputCredentials
 
 	gang    fsm.Gang
-	members blob.Source // see addMembers; nil without any
+	members blob.Source // see followersArchives; nil without any
 
 	skipped, lost blob.Skipped // by the last read of them
 	withheld      []string     // likewise; the first of the credentials
@@ -144,12 +149,7 @@ func (o *outputFiles) archive(succeeded bool) blob.Source {
 	if o.members == nil {
 		return own
 	}
-	return func(w io.Writer) error {
-		if err := o.members(w); err != nil {
-			return err
-		}
-		return own(w)
-	}
+	return concatenate(o.members, own)
 }
 
 func (o *outputFiles) ownArchive(evenIfEmpty bool) blob.Source {

@@ -34,9 +34,8 @@ func archivePart(archive []byte) worker.Part {
 	return worker.Part{Kind: PartKind, Spool: func(w io.Writer, _ *worker.Exit) error { return blob.Bytes(archive)(w) }}
 }
 
-// Resume is the attempt.Resumer of PartKind.
-func Resume(ctx context.Context, a *attempt.Attempt, open func() (io.ReadCloser, error), exit *worker.Exit) {
-	archive := func(w io.Writer) error {
+func storedArchive(open func() (io.ReadCloser, error)) blob.Source {
+	return func(w io.Writer) error {
 		part, err := open()
 		if err != nil {
 			return err
@@ -45,6 +44,10 @@ func Resume(ctx context.Context, a *attempt.Attempt, open func() (io.ReadCloser,
 		_, err = io.Copy(w, part)
 		return err
 	}
+}
+
+// Resume is the attempt.Resumer of PartKind.
+func Resume(ctx context.Context, a *attempt.Attempt, open func() (io.ReadCloser, error), exit *worker.Exit) {
 	if isEmpty(open) {
 		return
 	}
@@ -57,7 +60,7 @@ func Resume(ctx context.Context, a *attempt.Attempt, open func() (io.ReadCloser,
 		addNote(exit, fmt.Sprintf("the upload of the outputs failed after their node restarted: %v", err))
 		withholdSuccess(a, err, exit) // the cluster keeps them, like those of any failure
 	}
-	if err := storeOrKeep(ctx, a, archive); err != nil {
+	if err := storeOrKeep(ctx, a, storedArchive(open)); err != nil {
 		failToStore(a, err, exit)
 	}
 }

@@ -2,7 +2,8 @@
 // what one member's end means for the others, and package gangnet connects them.
 //
 // Member 0 reports last. Once its command has ended, it tells the state so, and waits for the other
-// members. Their logs and outputs are then complete, and its own result can include them.
+// members. Their logs and outputs are then complete, and its own result can include them. That wait is
+// the first of its uploads, so without a leader its worker stores its result as it does any task's.
 //
 // The package starts no goroutines.
 package gang
@@ -11,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"holdfast/client"
@@ -92,7 +94,11 @@ func Hook(ctx context.Context, a *attempt.Attempt) error {
 		return nil
 	}
 	if gang.Leads() {
-		a.OnFinish(func(ctx context.Context, exit *worker.Exit) { awaitOthers(ctx, a, exit) })
+		a.OnFinish(func(_ context.Context, exit *worker.Exit) {
+			e := ending{Failed: exit.Reason != fsm.EndExit || exit.Code != 0, Dismissed: exit.Dismissed}
+			part := worker.Part{Kind: PartKind, Spool: func(w io.Writer, _ *worker.Exit) error { return rpc.WriteFrame(w, e) }}
+			a.Upload(part, func(ctx context.Context, exit *worker.Exit) { awaitOthers(ctx, a, e, exit) })
+		})
 	}
 	spec, err := fsm.Marshal(a.Spec)
 	if err != nil || !fsm.MustNotRepeat(&a.Spec.Shape, spec) {
@@ -106,13 +112,30 @@ func Hook(ctx context.Context, a *attempt.Attempt) error {
 	return err
 }
 
+// PartKind names the wait for the other members in the stored result of member 0. The part is its ending.
+const PartKind = "gang"
+
+// Resume is the attempt.Resumer of PartKind.
+func Resume(ctx context.Context, a *attempt.Attempt, open func() (io.ReadCloser, error), exit *worker.Exit) {
+	var e ending
+	part, err := open()
+	if err == nil {
+		err = rpc.ReadFrame(part, &e)
+		part.Close()
+	}
+	if err != nil {
+		exit.Reason, exit.Message = fsm.EndLost, fmt.Sprint("the worker restarted, and cannot read the stored result of member 0: ", err)
+		return
+	}
+	awaitOthers(ctx, a, e, exit)
+}
+
 // awaitOthers withholds the success of member 0 unless that of the gang is certain.
-func awaitOthers(ctx context.Context, a *attempt.Attempt, exit *worker.Exit) {
+func awaitOthers(ctx context.Context, a *attempt.Attempt, e ending, exit *worker.Exit) {
 	defer a.Show(func(s *attempt.Status) {
 		s.Wait(client.WaitStopping, "", "the command of member 0 has ended, and it waits for the other members")
 	})()
 	keepsFor := a.KeepsFor()
-	e := ending{Failed: exit.Reason != fsm.EndExit || exit.Code != 0, Dismissed: exit.Dismissed}
 	if othersGoOn := !e.Failed && !a.Spec.Shape.Gang.EndsWithFirst; othersGoOn {
 		defer a.AwaitGang()()
 	}
