@@ -49,7 +49,11 @@ func (p *planner) chooseMembers(class *pending) (members []choice) {
 	apart := class.shape.OnePerNode() || class.shape.Placement == fsm.Spread
 	for len(members) < size {
 		chosen, waiting := p.choose(class)
-		if waiting > 0 && len(class.group.open) < len(shared.open) && !class.shape.OnePerNode() {
+		mustShare := waiting > 0 && len(class.group.open) < len(shared.open) && !class.shape.OnePerNode()
+		if mustShare {
+			chosen, waiting = p.chooseAvoided(class)
+		}
+		if mustShare && waiting > 0 {
 			openAll() // each worker that has room has got one more member
 			continue
 		}
@@ -68,6 +72,28 @@ func (p *planner) chooseMembers(class *pending) (members []choice) {
 		return nil
 	}
 	return members
+}
+
+// chooseAvoided is choose for a member that would otherwise share a worker. After a failure of the gang's
+// command it also takes an avoided one, because a few attempts would leave no other. If a node was at fault,
+// sharing may be the only way to run. It never takes a broken unit.
+func (p *planner) chooseAvoided(class *pending) (chosen choice, waiting int) {
+	task := class.tasks[0].ID
+	if len(p.avoidedBy(task)) == 0 {
+		return choice{at: -1}, 1
+	}
+	t, found := p.past.state.Task(task)
+	commandFailed := found && t.Result != nil && t.Result.EndedByItself() && t.Result.Reason != fsm.EndStartFailed
+	if !commandFailed {
+		return choice{at: -1}, 1
+	}
+	p.avoidsNothing = task
+	chosen, waiting = p.choose(class)
+	p.avoidsNothing = 0
+	if waiting == 0 && slices.Contains(p.lackGoodUnits(task), p.workers[chosen.at].ID) {
+		return choice{at: -1}, 1
+	}
+	return chosen, waiting
 }
 
 // mayHoldGang returns false if a gang would not fit on some workers even without their workspaces.

@@ -193,3 +193,15 @@ func TestGangReturnsToTheNodesOfItsFailureIfThereAreNoOthers(t *testing.T) {
 		}
 	})
 }
+
+func TestSpreadGangStaysApartAfterFailures(t *testing.T) {
+	simulate(t, machines(3, 4, 0), func(r *rig) {
+		task := r.submit(gang(2, cpus(1), spread, func(s *fsm.Spec) { s.Shape.RetryLimit = 5 }))[0]
+		for attempt := uint32(1); attempt <= 5; attempt++ {
+			if v, _ := r.state.Task(task.id); v.Attempt != attempt || v.Members[0].Node == v.Members[1].Node {
+				t.Fatalf("attempt %d is on %v", v.Attempt, v.Members)
+			}
+			r.report(task, fsm.EndSignal)
+		}
+	})
+}
