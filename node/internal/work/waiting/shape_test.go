@@ -71,3 +71,16 @@ func TestTaskThatFitsNoNodeDoesNotBlameTheQuota(t *testing.T) {
 		t.Errorf("a task that is too large with gVisor's own memory waits for %+v", got)
 	}
 }
+
+func TestGangBlamesWorkspacesOnlyIfTheyKeepItOut(t *testing.T) {
+	workspace := fsm.Shape{MemoryBytes: 400 << 20, BurstCPUMillis: 1000, BurstMemoryBytes: 512 << 20}
+	for name, c := range map[string]struct {
+		running fsm.Shape
+		blames  bool
+	}{"a task": {fsm.Shape{MemoryBytes: 400 << 20}, false}, "a workspace": {workspace, true}} {
+		why := ForShape(withTasks(t, c.running).State, &fsm.Shape{MemoryBytes: 400 << 20, Gang: fsm.Gang{Size: 2}})
+		if !strings.Contains(why.Text, "1 of its 2 members fit") || strings.Contains(why.Text, "workspaces") != c.blames {
+			t.Errorf("beside %s: %s", name, why.Text)
+		}
+	}
+}

@@ -54,18 +54,16 @@ func reservedByWorkspaces(state *fsm.State, node fsm.NodeID) (bytes int64) {
 	return bytes
 }
 
-// lacksWhatWorkspacesReserve reports whether an ordinary task would fit on a node but for the memory that workspaces reserve.
+// lacksWhatWorkspacesReserve reports whether an ordinary task, or all of a gang, would fit but for the memory that workspaces reserve.
 func lacksWhatWorkspacesReserve(state *fsm.State, view fsm.PlanView, shape *fsm.Shape) bool {
 	if shape.Preemptible || shape.IsWorkspace() {
 		return false
 	}
-	return slices.ContainsFunc(view.Workers, func(w fsm.WorkerView) bool {
-		if w.Lacks(shape)&^(fsm.LackMemory|fsm.LackKeptMemory) != 0 {
-			return false
-		}
-		w.FreeMemoryBytes += reservedByWorkspaces(state, w.ID)
-		return w.HasRoom(shape)
-	})
+	view.Workers = slices.Clone(view.Workers)
+	for i := range view.Workers {
+		view.Workers[i].FreeMemoryBytes += reservedByWorkspaces(state, view.Workers[i].ID)
+	}
+	return scheduler.FitsNow(view, shape)
 }
 
 // BehindTasks continues the reason of a workspace if tasks leave it less than some bytes on every node. Otherwise it is empty.
