@@ -1,6 +1,7 @@
 package gang
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -39,6 +40,9 @@ func (m Member) Listen() (*remote.Listener, error) {
 // Dial connects to another member's listener.
 func (m Member) Dial(rank int) (*os.File, error) {
 	conn, err := remote.Dial(MemberAddress(m.Rank), remote.Address{IP: MemberAddress(rank), Port: ListenerPort}, listenerTimeout)
+	if errors.Is(err, remote.ErrEnded) {
+		return nil, fmt.Errorf("member %d has ended: let its command wait for as long as others need it", rank)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("connect to member %d, which may have ended: %w", rank, err)
 	}

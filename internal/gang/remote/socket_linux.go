@@ -20,6 +20,9 @@ func (a Address) sockaddr() unix.Sockaddr { return &unix.SockaddrInet4{Addr: a.I
 // maxRetryPause bounds the pause between two tries to connect or to accept.
 const maxRetryPause = 100 * time.Millisecond
 
+// ErrEnded is what the node of a member that has ended makes a connect return.
+const ErrEnded = unix.ENOPROTOOPT
+
 // Dial connects from one of this member's addresses. It waits up to a timeout for a listener that is still starting.
 func Dial(from [4]byte, to Address, timeout time.Duration) (*os.File, error) {
 	if from == to.IP {

@@ -17,7 +17,7 @@
 //   - A link names the attempt of member 0, so the members of two attempts never meet.
 //   - A packet may be lost, as on any network. TCP in the members recovers from a broken link, which is dialled again.
 //   - A network lasts until every member has ended, on all nodes. The kernel thus delivers what a command has left in
-//     its sockets, and refuses connections to a member that has ended.
+//     its sockets, and refuses connections to a member that has ended. The node refuses those to its remote shell (ended.go).
 //   - A network's buffers count against its namespace's share, and its copying is limited by its members' CPUs.
 //
 // A network has two goroutines for each member, one for each peer, two for each link, and one more once its

@@ -61,6 +61,7 @@ func (s *Service) prepare(ctx context.Context, a *attempt.Attempt, places []plac
 		addRemoteShell(a)
 	}
 	reportTraffic(a, func() fsm.HostTraffic { return n.traffic(m) })
+	a.OnExit(func(*worker.Exit) { m.ended.Store(true) })
 	a.OnFinish(func(ctx context.Context, exit *worker.Exit) {
 		if exit.Reason == fsm.EndExit && exit.Code == 0 {
 			drain(ctx, m)

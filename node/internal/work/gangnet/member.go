@@ -23,6 +23,7 @@ type member struct {
 	rank           int
 	arrived        chan struct{} // closed once it has its files
 	sent, received atomic.Int64  // bytes
+	ended          atomic.Bool   // its command has
 
 	mu       sync.Mutex
 	eth0     device // nil until its sandbox is set up

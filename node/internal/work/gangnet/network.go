@@ -136,7 +136,7 @@ func (n *network) route(m *member, packet []byte) {
 	}
 	m.sent.Add(int64(len(packet)))
 	if local := n.members[to]; local != nil {
-		local.deliver(packet)
+		n.deliver(local, packet)
 	} else {
 		n.peerOf[to].send(packet)
 	}
@@ -147,7 +147,7 @@ func (n *network) receive(p *peer, packet []byte) {
 	n.charge(packet)
 	from, to, valid := ranksOf(packet, len(n.places))
 	if valid && n.peerOf[from] == p && n.members[to] != nil {
-		n.members[to].deliver(packet)
+		n.deliver(n.members[to], packet)
 	}
 }
 
