@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -17,7 +16,6 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"holdfast/client"
-	"holdfast/client/blob"
 )
 
 // leftovers decides what becomes of the files at a download's destination that it does not overwrite.
@@ -330,18 +328,12 @@ func (l *leftovers) matcher(ctx context.Context, step string) func(name string) 
 	if match := l.matchers[step]; match != nil {
 		return match
 	}
-	var declared []string
+	spec := new(client.TaskSpec)
 	if t, err := l.client.Get(ctx, l.someTask(step)); err == nil && t.Spec != nil {
-		for _, output := range t.Spec.Outputs {
-			declared = append(declared, path.Clean(output))
-		}
+		spec = t.Spec
 	}
-	match, err := blob.Matcher(declared...)
-	if err != nil || len(declared) == 0 {
-		match = func(string) bool { return true }
-	}
-	l.matchers[step] = match
-	return match
+	l.matchers[step] = outputMatcher(spec)
+	return l.matchers[step]
 }
 
 // outputsAt lists the unrecorded files at or below a name in a task's directory that match a step's declared

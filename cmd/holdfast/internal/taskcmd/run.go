@@ -11,6 +11,7 @@ import (
 	"holdfast/cmd/holdfast/internal/clispec"
 	"holdfast/cmd/holdfast/internal/jobcmd"
 	"holdfast/cmd/holdfast/internal/taskio"
+	"holdfast/internal/download"
 )
 
 func RunCmd(a *cli.App) *cobra.Command {
@@ -76,6 +77,9 @@ With --json, the finished task is printed instead of its output.
 			if !detach && !step.IsArray() && spec.OutputTo == "" {
 				if err := taskio.CheckOutputPlaces(spec.Outputs); err != nil {
 					return err
+				}
+				if err := download.CheckGangDir(".", &spec); err != nil {
+					return cli.NotTheCommands(err)
 				}
 			}
 			clispec.WarnAboutScript(a, client.StepSpec{TaskSpec: spec, InputsFrom: step.Step.InputsFrom}, "")

@@ -59,6 +59,8 @@ func OutputFiles(ctx context.Context, a *cli.App, cl *client.Client, t *client.T
 	switch {
 	case err != nil:
 		return err
+	case !ok && t.MemberOf != "":
+		return fmt.Errorf("task %s is a member of a gang, and member 0 has the outputs of all: holdfast files %s --to DIR", t.ID, cli.Clean(t.MemberOf))
 	case !ok && !t.Terminal():
 		return fmt.Errorf("task %s is still %s: holdfast wait %s", t.ID, t.State, t.ID)
 	case !ok:

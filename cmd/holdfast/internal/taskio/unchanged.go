@@ -17,6 +17,9 @@ import (
 
 // downloadOutputs is Download, but a file that the task left unchanged does not replace the one that it came from.
 func downloadOutputs(ctx context.Context, a *cli.App, cl *client.Client, archive client.Blob, spec *client.TaskSpec, dir string) (blob.Stats, error) {
+	if err := download.CheckGangDir(dir, spec); err != nil {
+		return blob.Stats{}, err
+	}
 	meter := DownloadMeter(a, archive.Size)
 	defer meter.Clear()
 	sent := a.Sent(spec.Inputs)
