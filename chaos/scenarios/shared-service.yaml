@@ -1,5 +1,5 @@
 name: shared-service
-about: The leader and a service's node are killed under the tasks that use it; no job succeeds against a second instance.
+about: The leader, a service's node and its users' node are killed; a job that succeeds has reached one instance, once for each user.
 guards: [P2, P3]
 cluster: {workers: 2}
 workload:

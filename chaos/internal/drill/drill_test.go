@@ -35,7 +35,8 @@ func TestJudgeResponses(t *testing.T) {
 	for responses, want := range map[string]string{
 		"t1.1 2,t1.1 1,t1.1 2": "",
 		"t1.1 1,t1.2 1,t1.2 1": "the last reached",
-		"t1.1 1,t1.1 1,t1.1 1": "knows 1 of 2",
+		"t1.1 1,t1.1 1,t1.1 1": "counted 1 users, want 2",
+		"t1.1 1,t1.1 3,t1.1 3": "counted 3 users, want 2",
 		"t1.1 1,t1.1 1":        "2 results",
 	} {
 		got := judgeResponses(strings.Split(responses, ","), 2)

@@ -16,36 +16,48 @@ import (
 const serviceUsers = 12
 
 // keepNames remembers the line of each connection, and responds with its attempt and the number of different lines.
+// An empty line only asks.
 const keepNames = `use IO::Socket::INET;
 $SIG{PIPE} = 'IGNORE';
 my $server = IO::Socket::INET->new(LocalAddr => '127.0.0.1:7000', Listen => 64) or die $!;
 while (my $conn = $server->accept) {
 	defined(my $line = <$conn>) or next;
-	$names{$line} = 1;
+	$names{$line} = 1 if $line ne "\n";
 	print $conn "$ENV{HOLDFAST_TASK_ID}.$ENV{HOLDFAST_ATTEMPT} ", scalar(keys %names), "\n";
 }`
 
-// sendName prints the response to its index. Like many clients it connects again and again, so it would
-// find a fresh instance. The indexes above $ARGV[0] first wait for the file $ARGV[1].
+// sendName prints the response to the name of its attempt, so one that runs again is counted twice. Like many clients
+// it connects again and again, so it would find a fresh instance. The indexes above $ARGV[0] send once more when the
+// file $ARGV[1] exists. Index $ARGV[0] ends only when one of those has been counted.
 const sendName = `use IO::Socket::INET;
 $SIG{PIPE} = 'IGNORE';
-my $index = $ENV{HOLDFAST_ARRAY_INDEX} // 1;
-select(undef, undef, undef, 0.2) until $index <= $ARGV[0] or -e "/shared/$ARGV[1]";
-for (;; select(undef, undef, undef, 0.2)) {
-	my $conn = IO::Socket::INET->new('names:7000') or next;
-	print $conn "$index\n";
-	defined(my $response = <$conn>) or next;
-	print $response;
-	exit;
-}`
+my $index = $ENV{HOLDFAST_ARRAY_INDEX} // 0;
+my $name = $index ? "$ENV{HOLDFAST_TASK_ID}.$ENV{HOLDFAST_ATTEMPT}" : "";
+sub pause { select(undef, undef, undef, 0.2) }
+sub ask {
+	for (;; pause()) {
+		my $conn = IO::Socket::INET->new('names:7000') or next;
+		print $conn "$name\n";
+		defined(my $response = <$conn>) or next;
+		return $response;
+	}
+}
+ask();
+pause() while $index == $ARGV[0] and (split ' ', ask())[1] <= $ARGV[0];
+pause() until $index <= $ARGV[0] or -e "/shared/$ARGV[1]";
+print ask();`
 
-// service kills the leader under a job with a service, and then the leader and the service's node under another.
+// service kills the leader under a job with a service, then the leader and the service's node under another,
+// and then the users' node under a third.
 func (d *Drill) service(ctx context.Context) error {
 	if err := d.killLeaderUnderService(ctx); err != nil {
 		return fmt.Errorf("while the leader dies: %w", err)
 	}
 	if err := d.killService(ctx); err != nil {
 		return fmt.Errorf("while the leader and the service's node die: %w", err)
+	}
+	if err := d.killUsers(ctx); err != nil {
+		return fmt.Errorf("while the users' node dies: %w", err)
 	}
 	return nil
 }
@@ -81,6 +93,31 @@ func (d *Drill) killService(ctx context.Context) error {
 		d.wrong = append(d.wrong, "job "+job+" has succeeded, although its service was killed")
 		return nil
 	}
+	return d.retryWithService(ctx, job)
+}
+
+// killUsers accepts a job that fails, and one that succeeds with each user counted once.
+func (d *Drill) killUsers(ctx context.Context) error {
+	const release = "users.release"
+	job, _, err := d.startService(ctx, release)
+	if err != nil {
+		return err
+	}
+	host := d.Lab.Workers()[1]
+	if err := errors.Join(host.Kill(), d.Lab.PowerUp(ctx, host), d.release(release), d.awaitJob(ctx, job, "failed", "succeeded")); err != nil {
+		return err
+	}
+	ended, err := d.Client.Job(ctx, job)
+	if err != nil {
+		return err
+	}
+	if ended.State == "succeeded" {
+		return d.judgeUsers(ctx, job)
+	}
+	return d.retryWithService(ctx, job)
+}
+
+func (d *Drill) retryWithService(ctx context.Context, job string) error {
 	if _, err := d.Client.RetryJob(ctx, job, client.RetryLimits{}); err != nil {
 		return err
 	}
@@ -122,7 +159,7 @@ func (d *Drill) startService(ctx context.Context, release string) (id string, le
 	return job.ID, leader, err
 }
 
-// judgeUsers notes a job that has succeeded although its users did not all reach one instance.
+// judgeUsers notes a job that has succeeded although its users did not all reach one instance, once each.
 func (d *Drill) judgeUsers(ctx context.Context, job string) error {
 	var responses []string
 	for task, err := range d.Client.JobLogs(ctx, job, "") {
@@ -154,7 +191,7 @@ func judgeResponses(responses []string, users int) string {
 		}
 	}
 	if count != strconv.Itoa(users) {
-		return fmt.Sprintf("its service knows %s of %d users", count, users)
+		return fmt.Sprintf("its service has counted %s users, want %d", count, users)
 	}
 	return ""
 }
