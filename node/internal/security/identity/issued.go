@@ -36,6 +36,11 @@ func (s *Service) ChangeRights(ctx context.Context, change RightsChange, apply f
 	if s == nil {
 		return "", apply()
 	}
+	if change.TransferKeys {
+		if err := change.Caller.RequireCurrentSecret(change.Caller.Token); err != nil {
+			return "", err
+		}
+	}
 	if err := s.host.Barrier(ctx); err != nil {
 		return "", err
 	}
@@ -94,6 +99,9 @@ func (s *Service) takeOver(ctx context.Context, change RightsChange, principals 
 
 // MayTransferKey refuses a caller who could not have issued a key, since a transfer keeps it working.
 func (s *Service) MayTransferKey(c *pipeline.Caller, key string) error {
+	if err := c.RequireCurrentSecret(c.Token); err != nil {
+		return err
+	}
 	if lacking := Withheld(s.host.Pipeline, s.host.State.View(), c, key); len(lacking) > 0 {
 		return pipeline.Errorf(client.CodeForbidden, "%s does not hold all that it gives, such as %s: ask a cluster-wide admin", c.Principal, lacking[0])
 	}

@@ -1,10 +1,13 @@
 package identity
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
+	"holdfast/node/internal/framework/auth"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/security/sso"
 )
@@ -64,6 +67,32 @@ func TestKeyOfARequestThatWasUnderWayIsWithheld(t *testing.T) {
 			r.refused(client.CodeForbidden, errOf(r.Invite(t.Context(), ann, client.InvitationRequest{Name: "late", Role: "admin"})))
 		})
 	}
+}
+
+func TestReplacedSecretTransfersNoKeys(t *testing.T) {
+	const id = "aaaaaaaaaa"
+	r := newRig(t)
+	r.user("ann", "admin")
+	r.issueKey("spare", "user:ann", fsm.RoleAdmin)
+	bearer := func(letter string) string { return "hf_" + id + "_" + strings.Repeat(letter, 51) + "a" }
+	hash := func(letter string) [32]byte {
+		_, secret, err := auth.ParseToken(bearer(letter))
+		r.ok(err)
+		return secret.Hash()
+	}
+	r.state.Must(fsm.CmdCreateToken, fsm.CreateToken{ID: id, Role: fsm.RoleAdmin, Hash: hash("b")})
+	r.state.Must(fsm.CmdRotateToken, fsm.RotateToken{ID: id, Hash: hash("c"), Overlap: time.Hour, Request: fsm.RequestID{1}})
+	callerWith := func(letter string) *pipeline.Caller {
+		c := &pipeline.Caller{Principal: "token:" + id}
+		c.Authorization = []string{"Bearer " + bearer(letter)}
+		r.ok(r.ActAs(c, 0))
+		return c
+	}
+	replaced, current := callerWith("b"), callerWith("c")
+	r.refused(client.CodeForbidden, r.MayTransferKey(replaced, "token:spare"))
+	r.refused(client.CodeForbidden, errOf(r.ChangeRights(t.Context(), RightsChange{Caller: replaced, TransferKeys: true}, func() error { return nil })))
+	r.setRole(RightsChange{Caller: current, TransferKeys: true}, "ann", "viewer")
+	r.wantWorking(true, "spare")
 }
 
 func TestKeysFollowWhatAProviderSaysAtSignIn(t *testing.T) {
