@@ -34,6 +34,18 @@ func lookUpRole(v fsm.View, b fsm.Binding) (HeldRole, bool) {
 	return HeldRole{b, fsm.RoleNone, custom.Actions}, ok
 }
 
+// AddRole gives a caller a binding that is not stored yet. Its role may be one of those that will be stored with it.
+func (c *Caller) AddRole(v fsm.View, b fsm.Binding, added []fsm.CustomRole) {
+	held, exists := lookUpRole(v, b)
+	if i := slices.IndexFunc(added, func(r fsm.CustomRole) bool { return r.Name == b.Role }); i >= 0 {
+		held.actions, exists = added[i].Actions, true
+	}
+	if exists && (c.Confined == "" || held.covers(c.Confined)) {
+		held.Namespace = cmp.Or(c.Confined, held.Namespace)
+		c.Roles = append(c.Roles, held)
+	}
+}
+
 // SetRole sets the caller's own role by name: built-in or custom.
 func (c *Caller) SetRole(name string) {
 	var builtIn bool

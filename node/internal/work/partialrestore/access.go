@@ -328,6 +328,9 @@ func (p *plan) issuerFor(it *item, saved fsm.TokenView) (string, error) {
 	suspended := user.Disabled || fsm.SuspensionOf(p.own, present)|fsm.SuspensionOf(p.backup, "token:"+saved.ID) != 0
 	inOrder := !suspended && (present != "" || needsNone)
 	if named := p.req.Owner; named != "" && named != client.OwnerNobody && (!inOrder || len(p.req.Only) == 1) {
+		if saved.TermsOrZero().Personal && named != present {
+			return "", pipeline.Errorf(client.CodeConflict, "%s is a personal token of %s, and would let them act as %s: have that user create their own", it.from, origin.Creator, named)
+		}
 		p.usedOwner = true
 		return named, nil
 	}

@@ -80,6 +80,9 @@ func (s *Service) Restore(ctx context.Context, saved *fsm.State, req Request) (*
 	if err != nil {
 		return nil, err
 	}
+	if err := p.checkNewIssuer(s.host.Pipeline); err != nil {
+		return nil, err
+	}
 	if p.onlyShows() {
 		out := p.result()
 		out.Done = !req.DryRun
