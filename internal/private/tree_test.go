@@ -64,3 +64,12 @@ func TestTrackedFileIsFoundAnywhereInTheIndex(t *testing.T) {
 		}
 	}
 }
+
+func TestListedFileThatCannotBeReadCounts(t *testing.T) {
+	for err, want := range map[error]bool{fs.ErrPermission: true, fs.ErrNotExist: false} {
+		tree := NewTree(func(string) (io.ReadCloser, error) { return nil, err })
+		if tree.HasCredentials(".env") != want {
+			t.Errorf("with %q: want %t", err, want)
+		}
+	}
+}
