@@ -11,7 +11,7 @@ import (
 )
 
 func TestNewSpecFieldsHaveALevel(t *testing.T) {
-	tag := regexp.MustCompile(`^([2-9]|1[0-4]),[a-z_.]+$`)
+	tag := regexp.MustCompile(`^([2-9]|1[0-5]),[a-z_.]+$`)
 	for _, c := range []struct {
 		value    any
 		released int // fields at feature level 1
