@@ -151,7 +151,7 @@ func TestEachLimitCountsAsReached(t *testing.T) {
 	}{
 		"none":      {files: map[string]string{"memory.events": "oom_kill 0\n", "pids.events": "max 0\n"}},
 		"memory":    {files: map[string]string{"memory.events": "oom_kill 1\n"}, want: true},
-		"processes": {files: map[string]string{"pids.events": "max 1\n"}, want: true},
+		"processes": {files: map[string]string{"pids.events": "max 1\n", "pids.max": "9\n"}, want: true},
 		"/tmp":      {tmp: true, want: true},
 		"/dev/shm":  {shm: true, want: true},
 	} {
