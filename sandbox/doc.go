@@ -21,7 +21,7 @@
 //
 // What they share is in three more packages: protocol has their messages, layout the paths and
 // default limits that a task sees, and linux the helpers for system calls. The packages broker,
-// netns, loopfs, etcfiles, stdio and traces run in the node.
+// netns, gateway, loopfs, rootlayers, etcfiles, stdio and traces run in the node.
 //
 // # Areas
 //

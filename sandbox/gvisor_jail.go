@@ -18,6 +18,7 @@ import (
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/netns"
 	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/rootlayers"
 	"holdfast/sandbox/internal/starter"
 )
 
@@ -286,7 +287,7 @@ func (b *jailBuilder) addRoot() (string, error) {
 	if err := overlay.Volume.dropTemporaryTmp(); err != nil {
 		return "", err
 	}
-	image, err := rootLayers(g.spec.RootFS)
+	image, err := rootlayers.List(g.spec.RootFS)
 	if err != nil {
 		return "", err
 	}

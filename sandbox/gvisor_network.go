@@ -7,6 +7,7 @@ import (
 	"net/netip"
 
 	"holdfast/sandbox/internal/agent"
+	"holdfast/sandbox/internal/gateway"
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/netns"
 )
@@ -138,28 +139,28 @@ func (g *Guest) OpenGateway() (*Gateway, error) {
 	return gateway, nil
 }
 
-func (g *Guest) openGateway() (gateway *Gateway, err error) {
+func (g *Guest) openGateway() (opened *Gateway, err error) {
 	ns, err := linux.DuplicateFile(g.jail.network)
 	if err != nil {
 		return nil, errEnded
 	}
 	defer ns.Close()
 	err = netns.Do(ns, func() error {
-		gateway, err = newGateway(ns, netns.Localhost)
+		opened, err = gateway.New(ns, netns.Localhost)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	gateway.forward = func(addrs []netip.AddrPort) error { return g.forward(g.alive, addrs) }
-	return gateway, nil
+	gateway.ForGuest(opened, func(addrs []netip.AddrPort) error { return g.forward(g.alive, addrs) })
+	return opened, nil
 }
 
 // forward has the agent pass on the connections to the proxy and to some loopback addresses.
 func (g *Guest) forward(ctx context.Context, addrs []netip.AddrPort) error {
 	forwards := map[netip.AddrPort]netip.AddrPort{}
 	for _, addr := range addrs {
-		forwards[addr] = inNet(loopbackAlias, addr)
+		forwards[addr] = gateway.Alias(addr)
 	}
 	if g.spec.Proxy != nil {
 		forwards[netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), ProxyPort)] = netip.AddrPortFrom(agent.NodeAddress, ProxyPort)

@@ -15,6 +15,7 @@ import (
 	"holdfast/sandbox/internal/layout"
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/rootlayers"
 )
 
 // stage is a mount namespace of one thread, which ends with it. Before Linux 6.15
@@ -182,7 +183,7 @@ func (s *stage) prepareTreeTmp(merged *os.Root, build bool) error {
 func (s *stage) addOverlay(spec Spec, mapping int, tmpInTree bool) error {
 	v, layers := spec.Overlay.Volume, spec.Overlay.Layers
 	if spec.Writable {
-		image, err := rootLayers(spec.RootFS)
+		image, err := rootlayers.List(spec.RootFS)
 		if err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"holdfast/sandbox/internal/layout"
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/rootlayers"
 )
 
 func (c *initProcess) openGrants(spec Spec) (files []*os.File, targets []protocol.MountTarget, err error) {
@@ -100,7 +101,7 @@ func (c *initProcess) openMounts(spec Spec) ([]*os.File, []protocol.MountTarget,
 }
 
 func (c *initProcess) openRootFS(dir string, targets []protocol.MountTarget) (*os.File, error) {
-	layers, err := rootLayers(dir)
+	layers, err := rootlayers.List(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +118,7 @@ func (c *initProcess) openRootFS(dir string, targets []protocol.MountTarget) (*o
 		return slices.ContainsFunc(points, func(m protocol.MountTarget) bool { return !hasMountPoint(root, m) })
 	}
 	if len(layers) > 1 {
-		merged, err := mountLayers(layers, "", "")
+		merged, err := rootlayers.Mount(layers, "", "")
 		if err != nil || !lacksPoints(merged) {
 			return merged, err
 		}
@@ -160,7 +161,7 @@ func (c *initProcess) overlay(layers []string, points []protocol.MountTarget) (_
 	if err != nil {
 		return nil, err
 	}
-	return mountLayers(append([]string{c.mountPoints}, layers...), "", "")
+	return rootlayers.Mount(append([]string{c.mountPoints}, layers...), "", "")
 }
 
 // addVolumes adds the mounts of Spec.Volume and Spec.Overlay to those of the grants.

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 
+	"holdfast/sandbox/internal/gateway"
 	"holdfast/sandbox/internal/netns"
 	"holdfast/sandbox/internal/protocol"
 )
@@ -142,9 +143,9 @@ func (s *Sandbox) newGateway(ns *os.File) (*Gateway, error) {
 		return nil, errors.New("a gateway needs a network namespace of the sandbox's own")
 	}
 	// Ray and Dask take the source of a route to the outside for the address that they tell their peers.
-	g, err := newGateway(ns, cmp.Or(s.address, netns.Localhost))
+	g, err := gateway.New(ns, cmp.Or(s.address, netns.Localhost))
 	if err == nil {
-		g.beforeSteering = func(port uint16) { s.steeredPorts.Store(port, true) }
+		gateway.ForNative(g, func(port uint16) { s.steeredPorts.Store(port, true) })
 	}
 	return g, err
 }

@@ -15,6 +15,7 @@ import (
 
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/loopfs"
+	"holdfast/sandbox/internal/space"
 )
 
 // Volume is a writable file system of a fixed size for one sandbox at a time. The
@@ -33,7 +34,7 @@ type Volume struct {
 	onDisk, persistent bool
 	image              fs.FileInfo // of its file, if it is persistent
 	empty              Space       // of a new volume in memory
-	margin             margin
+	margin             space.Margin
 }
 
 // volumeFilesMode is that of the directory that Spec.Volume shows.
@@ -69,6 +70,9 @@ func NewDiskVolume(ctx context.Context, target, dir string, size int64) (*Volume
 	return NewDiskVolumeWithMargin(ctx, target, dir, size, 0)
 }
 
+// DiskMarginBytes take a program many time slices to write.
+const DiskMarginBytes = 32 << 20
+
 // NewDiskVolumeWithMargin also reserves a margin for WatchSpace, usually of DiskMarginBytes.
 func NewDiskVolumeWithMargin(ctx context.Context, target, dir string, size, marginBytes int64) (*Volume, error) {
 	size += marginBytes
@@ -95,7 +99,7 @@ func NewDiskVolumeWithMargin(ctx context.Context, target, dir string, size, marg
 	if err != nil || marginBytes == 0 {
 		return v, err
 	}
-	if err := v.margin.create(v.dir, marginBytes); err != nil {
+	if err := v.margin.Take(v.dir, marginBytes); err != nil {
 		return nil, errors.Join(fmt.Errorf("reserve the volume's margin: %w", err), v.release())
 	}
 	return v, nil
@@ -184,6 +188,12 @@ func (v *Volume) Used() (n int64, full bool) {
 	return now.UsedBytes, now.Full
 }
 
+// Space may be called after Close.
+func (v *Volume) Space() Space { return v.margin.Space(v.dir) }
+
+// WatchSpace starts a gauge, which the caller must stop. It opens the volume's margin.
+func (v *Volume) WatchSpace() *SpaceGauge { return space.Watch(v.margin.Open(v.dir)) }
+
 // Resize changes how many bytes a volume in memory holds, also while a sandbox uses it.
 func (v *Volume) Resize(size int64) error {
 	fs, err := unix.Fspick(int(v.dir.Fd()), "", unix.FSPICK_EMPTY_PATH|unix.FSPICK_CLOEXEC)
@@ -225,7 +235,8 @@ func (v *Volume) release() (err error) {
 			err = errors.Join(err, root.Close())
 		}
 	}
-	linux.CloseFiles([]*os.File{v.margin.filler, v.dir, v.mount})
+	v.margin.Close()
+	linux.CloseFiles([]*os.File{v.dir, v.mount})
 	return err
 }
 

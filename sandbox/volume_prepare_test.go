@@ -15,6 +15,7 @@ import (
 	"holdfast/sandbox/internal/layout"
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/protocol"
+	"holdfast/sandbox/internal/rootlayers"
 )
 
 // In writeTree and wantTree, a name has its file's content, one of these, or linkTo and a target.
@@ -120,12 +121,12 @@ func TestSudoCoversOnlyItsPlaceholder(t *testing.T) {
 func TestRootLayersAreBounded(t *testing.T) {
 	dir := t.TempDir()
 	for i := range MaxRootLayers {
-		mustDo(t, os.Symlink(fmt.Sprint(i), fmt.Sprint(dir, "/", i+1, lowerSuffix)))
+		mustDo(t, os.Symlink(fmt.Sprint(i), fmt.Sprint(dir, "/", i+1, ".lower")))
 	}
-	if layers, err := rootLayers(fmt.Sprint(dir, "/", MaxRootLayers-1)); err != nil || len(layers) != MaxRootLayers {
+	if layers, err := rootlayers.List(fmt.Sprint(dir, "/", MaxRootLayers-1)); err != nil || len(layers) != MaxRootLayers {
 		t.Errorf("%d layers, %v", len(layers), err)
 	}
-	if _, err := rootLayers(fmt.Sprint(dir, "/", MaxRootLayers)); err == nil {
+	if _, err := rootlayers.List(fmt.Sprint(dir, "/", MaxRootLayers)); err == nil {
 		t.Error("one more was accepted")
 	}
 }

@@ -5,9 +5,6 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
-
-	"holdfast/internal/poll"
-	"holdfast/sandbox/internal/space"
 )
 
 func TestMarginLeavesAVolumeItsSize(t *testing.T) {
@@ -26,29 +23,19 @@ func TestMarginLeavesAVolumeItsSize(t *testing.T) {
 			t.Errorf("%s: %+v, and without a margin %+v", when, got, plain)
 		}
 	}
-	wantRefused := func(what string) {
-		t.Helper()
-		if err := v.Root().WriteFile("more", make([]byte, size+mib), 0o600); !errors.Is(err, unix.ENOSPC) {
-			t.Errorf("%s went beyond the size: %v", what, err)
-		}
-		mustDo(t, v.Root().Remove("more"))
+	if err := v.Root().WriteFile("input", make([]byte, size+mib), 0o600); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("an input went beyond the size: %v", err)
 	}
-	wantRefused("an input")
+	mustDo(t, v.Root().Remove("input"))
 	wantSize("before the command")
-	gauge := v.WatchSpace()
-	wantSize("beside a gauge")
+	look := v.margin.Open(v.dir)
+	wantSize("with an open margin")
 
-	// This is a gauge that gets no processor.
-	v.margin.mu.Lock()
 	err := v.Root().WriteFile("over", make([]byte, size+DiskMarginBytes/2), 0o600)
-	v.margin.mu.Unlock()
-	if err != nil || !v.Space().Full {
+	if err != nil || !look().Full {
 		t.Fatalf("a write that nobody has seen: %v, with %+v", err, v.Space())
 	}
-	poll.True(t, "the margin is closed", func() bool { return space.OfFile(v.dir).FreeBytes < mib })
-	wantRefused("a write after the gauge's look")
-	mustDo(t, v.Root().Remove("over"))
-	if _, filled := gauge.Stop(); !filled {
-		t.Error("the gauge has forgotten it")
+	if err := v.Root().WriteFile("more", make([]byte, mib), 0o600); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("a write after the look: %v", err)
 	}
 }

@@ -1,4 +1,5 @@
-package sandbox
+// Package gateway takes the connections that a sandbox makes to the outside. It runs in the node.
+package gateway
 
 import (
 	"fmt"
@@ -13,10 +14,6 @@ import (
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/netns"
 )
-
-// GatewayAddress is the name server in a sandbox's /etc/resolv.conf. It is from the
-// range that RFC 2544 reserves, so no real host has it.
-const GatewayAddress = layout.GatewayAddress
 
 // listenerPort is one that no program wants: a task cannot bind it beside the gateway.
 const listenerPort = 1
@@ -45,8 +42,14 @@ type Gateway struct {
 	forward        func(loopback []netip.AddrPort) error // of a Guest
 }
 
-// newGateway has the connections to it come from a source, which must be an address of the namespace.
-func newGateway(ns *os.File, source netip.Addr) (*Gateway, error) {
+// ForNative makes a new gateway that of a native sandbox, which hears of each loopback port before it is taken.
+func ForNative(g *Gateway, beforeSteering func(port uint16)) { g.beforeSteering = beforeSteering }
+
+// ForGuest makes it that of a guest, whose agent passes loopback addresses on to their Alias.
+func ForGuest(g *Gateway, forward func([]netip.AddrPort) error) { g.forward = forward }
+
+// New has the connections to it come from a source, which must be an address of the namespace.
+func New(ns *os.File, source netip.Addr) (*Gateway, error) {
 	steering, err := netns.NewSteering(ns)
 	if err != nil {
 		return nil, fmt.Errorf("%w: the node needs Linux 5.9 and permission to call bpf", err)
@@ -63,7 +66,7 @@ func (g *Gateway) listen(source netip.Addr) (err error) {
 	if err := netns.RouteAllToLoopback(source); err != nil {
 		return fmt.Errorf("add the gateway's route: %w", err)
 	}
-	if g.Listener, err = netns.ListenTCP(netip.MustParseAddr(GatewayAddress).As4(), listenerPort); err != nil {
+	if g.Listener, err = netns.ListenTCP(netip.MustParseAddr(layout.GatewayAddress).As4(), listenerPort); err != nil {
 		return fmt.Errorf("open the gateway's socket: %w", err)
 	}
 	// Each connection occupies the port that the task has dialled, and inherits the option.
@@ -178,6 +181,9 @@ func (h *Handshake) Accept() error { return h.syn.Accept(h.socket) }
 
 // Refuse makes connect fail with ECONNREFUSED.
 func (h *Handshake) Refuse() error { return h.syn.Refuse(h.socket) }
+
+// Alias returns the address at which a guest's loopback address arrives.
+func Alias(addr netip.AddrPort) netip.AddrPort { return inNet(loopbackAlias, addr) }
 
 // inNet replaces the first byte of an IPv4 address.
 func inNet(first byte, addr netip.AddrPort) netip.AddrPort {

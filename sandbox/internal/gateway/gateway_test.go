@@ -1,4 +1,4 @@
-package sandbox
+package gateway
 
 import (
 	"net/netip"

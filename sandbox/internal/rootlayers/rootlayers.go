@@ -1,4 +1,9 @@
-package sandbox
+// Package rootlayers stacks the directories of a root file system. It runs in the node.
+//
+// A Spec.RootFS may hold only what differs from another directory, in the format of
+// overlayfs. A link beside it then leads to that directory, which may have such a link too.
+// So images share their common layers, on disk and in the page cache.
+package rootlayers
 
 import (
 	"errors"
@@ -13,19 +18,15 @@ import (
 	"holdfast/sandbox/internal/linux"
 )
 
-// A Spec.RootFS may hold only what differs from another directory, in the format of
-// overlayfs. A link beside it then leads to that directory, which may have such a link too.
-// So images share their common layers, on disk and in the page cache.
-
 const (
 	lowerSuffix = ".lower"
-	// MaxRootLayers bounds such a stack. The numbers of its descriptors must fit into a
+	// Max bounds such a stack. The numbers of its descriptors must fit into a
 	// mount option of 256 bytes.
-	MaxRootLayers = 34
+	Max = 34
 )
 
-// LowerRootFS returns the directory on which a root file system lies, or "".
-func LowerRootFS(dir string) string {
+// Lower returns the directory on which a root file system lies, or "".
+func Lower(dir string) string {
 	target, err := os.Readlink(dir + lowerSuffix)
 	if err != nil {
 		return ""
@@ -33,27 +34,27 @@ func LowerRootFS(dir string) string {
 	return filepath.Join(filepath.Dir(dir), target)
 }
 
-// rootLayers returns the directories of a root file system, the topmost first.
-func rootLayers(dir string) (layers []string, err error) {
-	for ; dir != ""; dir = LowerRootFS(dir) {
-		if len(layers) == MaxRootLayers {
-			return nil, fmt.Errorf("the root file system has more than %d layers", MaxRootLayers)
+// List returns the directories of a root file system, the topmost first.
+func List(dir string) (layers []string, err error) {
+	for ; dir != ""; dir = Lower(dir) {
+		if len(layers) == Max {
+			return nil, fmt.Errorf("the root file system has more than %d layers", Max)
 		}
 		layers = append(layers, dir)
 	}
 	return layers, nil
 }
 
-// OpenRootFS opens a Spec.RootFS for reading, with all its layers merged.
-func OpenRootFS(dir string) (*os.File, error) {
-	layers, err := rootLayers(dir)
+// Open opens a Spec.RootFS for reading, with all its layers merged.
+func Open(dir string) (*os.File, error) {
+	layers, err := List(dir)
 	if err != nil {
 		return nil, err
 	}
 	if len(layers) == 1 {
 		return os.Open(dir)
 	}
-	mount, err := mountLayers(layers, "", "")
+	mount, err := Mount(layers, "", "")
 	if err != nil {
 		return nil, err
 	}
@@ -61,10 +62,10 @@ func OpenRootFS(dir string) (*os.File, error) {
 	return os.Open(linux.ProcPath(mount))
 }
 
-// ReadRootFS calls read with a Spec.RootFS whose layers are merged. The name of the root
+// Read calls read with a Spec.RootFS whose layers are merged. The name of the root
 // is a path that is valid during the call.
-func ReadRootFS(dir string, read func(*os.Root) error) error {
-	merged, err := OpenRootFS(dir)
+func Read(dir string, read func(*os.Root) error) error {
+	merged, err := Open(dir)
 	if err != nil {
 		return err
 	}
@@ -72,9 +73,9 @@ func ReadRootFS(dir string, read func(*os.Root) error) error {
 	return linux.WithRoot(linux.ProcPath(merged), read)
 }
 
-// WriteRootFS makes the empty directory dir a root file system that starts with the files
+// Write makes the empty directory dir a root file system that starts with the files
 // of another, or with none if lower is "". It stores only what write changes.
-func WriteRootFS(dir, lower string, write func(*os.Root) error) error {
+func Write(dir, lower string, write func(*os.Root) error) error {
 	if lower == "" {
 		return linux.WithRoot(dir, write)
 	}
@@ -85,7 +86,7 @@ func WriteRootFS(dir, lower string, write func(*os.Root) error) error {
 	if err := os.Symlink(target, dir+lowerSuffix); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
-	layers, err := rootLayers(dir)
+	layers, err := List(dir)
 	if err != nil {
 		return err
 	}
@@ -94,7 +95,7 @@ func WriteRootFS(dir, lower string, write func(*os.Root) error) error {
 		return err
 	}
 	defer os.RemoveAll(work)
-	mount, err := mountLayers(layers[1:], dir, work)
+	mount, err := Mount(layers[1:], dir, work)
 	if err != nil {
 		return err
 	}
@@ -102,8 +103,8 @@ func WriteRootFS(dir, lower string, write func(*os.Root) error) error {
 	return linux.WithRoot(linux.ProcPath(mount), write)
 }
 
-// mountLayers returns a detached mount of overlayfs, which is read-only if upper is "".
-func mountLayers(lower []string, upper, work string) (mount *os.File, err error) {
+// Mount returns a detached mount of overlayfs, which is read-only if upper is "".
+func Mount(lower []string, upper, work string) (mount *os.File, err error) {
 	dirs := lower
 	if upper != "" {
 		dirs = append([]string{upper, work}, lower...)

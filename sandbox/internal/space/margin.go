@@ -1,4 +1,4 @@
-package sandbox
+package space
 
 import (
 	"errors"
@@ -9,26 +9,24 @@ import (
 
 	"holdfast/sandbox/internal/linux"
 	"holdfast/sandbox/internal/loopfs"
-	"holdfast/sandbox/internal/space"
 )
 
 // ext4 does not count refused writes, and a program such as sort deletes its files within milliseconds
 // of one. On a busy host no sample falls into that time. So a disk can have a margin beyond its size:
 // it counts as full when the margin is entered, but refuses nothing until a gauge has seen that,
-// or the margin is used up. Outside of a gauge's time, a file without a name occupies the margin.
+// or the margin is used up. Before and after that, a file without a name occupies the margin.
 
-// DiskMarginBytes take a program many time slices to write.
-const DiskMarginBytes = 32 << 20
-
-type margin struct {
+// Margin is that of one file system. The zero value stands for none.
+type Margin struct {
 	mu     sync.Mutex // leaf
-	filler *os.File   // nil for a volume without a margin
-	blocks uint64     // of the margin, as far as files can have them
-	filled uint64     // of those, the filler's
+	filler *os.File
+	blocks uint64 // of the margin, as far as files can have them
+	filled uint64 // of those, the filler's
 	open   bool
 }
 
-func (m *margin) create(dir *os.File, bytes int64) (err error) {
+// Take sets a part of a new file system aside.
+func (m *Margin) Take(dir *os.File, bytes int64) (err error) {
 	const keptByExt4 = 50 // one part in so many
 	m.blocks = uint64(bytes-bytes/keptByExt4) / loopfs.BlockSize
 	if m.filler, err = os.OpenFile(linux.ProcPath(dir), os.O_RDWR|unix.O_TMPFILE, 0o600); err != nil {
@@ -37,8 +35,11 @@ func (m *margin) create(dir *os.File, bytes int64) (err error) {
 	return m.fill()
 }
 
+// Close must precede the unmount.
+func (m *Margin) Close() { linux.CloseFiles([]*os.File{m.filler}) }
+
 // fill takes as much of the margin as is free.
-func (m *margin) fill() error {
+func (m *Margin) fill() error {
 	m.open = false
 	return linux.WithFD(m.filler, func(fd int) error {
 		var st unix.Stat_t
@@ -51,39 +52,33 @@ func (m *margin) fill() error {
 	})
 }
 
-// hide returns the space of a file system as if it had no margin. It requires mu.
-func (m *margin) hide(dir *os.File) Space {
+// Space is OfFile, as if the file system had no margin.
+func (m *Margin) Space(dir *os.File) Space {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	var st unix.Statfs_t
 	if m.filler == nil || linux.WithFD(dir, func(fd int) error { return unix.Fstatfs(fd, &st) }) != nil {
-		return space.OfFile(dir)
+		return OfFile(dir)
 	}
 	less := func(blocks uint64) uint64 { return max(blocks+m.filled, m.blocks) - m.blocks }
 	st.Blocks, st.Bfree, st.Bavail = st.Blocks-m.blocks, less(st.Bfree), less(st.Bavail)
-	return space.Of(&st)
+	return Of(&st)
 }
 
-// Space may be called after Close.
-func (v *Volume) Space() Space {
-	v.margin.mu.Lock()
-	defer v.margin.mu.Unlock()
-	return v.margin.hide(v.dir)
-}
-
-// WatchSpace starts a gauge, which the caller must stop. It opens the volume's margin until the volume is first seen full.
-func (v *Volume) WatchSpace() *SpaceGauge {
-	m := &v.margin
+// Open frees the margin, and returns a look for Watch that closes it when the file system is first seen full.
+func (m *Margin) Open(dir *os.File) (look func() Space) {
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	if m.filler != nil && m.filler.Truncate(0) == nil {
 		m.filled, m.open = 0, true
 	}
-	m.mu.Unlock()
-	return space.Watch(func() Space {
+	return func() Space {
+		now := m.Space(dir)
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		now := m.hide(v.dir)
 		if now.Full && m.open {
 			_ = m.fill() // otherwise writes are refused at its end
 		}
 		return now
-	})
+	}
 }
