@@ -89,6 +89,9 @@ type restoreThingsInput struct {
 
 func (r partialRoutes) restoreThings(ctx context.Context, c *core.Call, in *restoreThingsInput) (*core.Reply[client.RestoredThings], error) {
 	c.Target = fmt.Sprintf("%.400s owner=%.130s dry_run=%t", strings.Join(in.Only, ","), in.Owner, in.DryRun)
+	if err := c.RequireCurrentSecret(c.Token); err != nil { // a restore can bring back keys and passwords
+		return nil, err
+	}
 	req := partialrestore.Request{Principal: c.Principal, Namespace: c.Namespace, PartialRestore: client.PartialRestore{
 		Only: in.Only, Owner: in.Owner, DropGrants: in.DropGrants, AllowIncomplete: in.AllowIncomplete, DryRun: in.DryRun,
 	}}
