@@ -10,6 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/internal/poll"
 	"holdfast/node/internal/framework/worker"
@@ -152,4 +155,52 @@ func TestRequestOutlastsItsSender(t *testing.T) {
 	if got, _ := io.ReadAll(d.accept()); !strings.HasPrefix(string(got), "GET /last ") {
 		t.Errorf("the server got %q", got)
 	}
+}
+
+func TestDrainKeepsTheCodeOfACommandThatFailed(t *testing.T) {
+	d := newDestination(t)
+	p := proxyFor(t, d.address)
+	task, _ := openPort(t, p).connect(d.address), d.accept()
+	sendAndExit(t, p, task)
+	p.stallTimeout = 0
+	exit := worker.Exit{Reason: fsm.EndExit, Code: 3}
+	p.drain(t.Context(), &exit)
+	if exit.Code != 3 || !strings.Contains(exit.Message, d.address) {
+		t.Errorf("it ends with %d and %q", exit.Code, exit.Message)
+	}
+}
+
+func TestDrainIgnoresADenialBeforeTheExit(t *testing.T) {
+	const host = "db:7000"
+	p := proxyFor(t, host)
+	_ = p.meter.deny(host, client.DeniedServiceUnreachable)
+	d := draining{proxy: p, denials: p.meter.totals(), waitedFor: map[string]bool{host: true}, dropped: map[string]string{}}
+	if d.noteDenials(); len(d.dropped) > 0 {
+		t.Errorf("an earlier denial counts as a loss: %v", d.dropped)
+	}
+	_ = p.meter.deny(host, client.DeniedServiceUnreachable)
+	if d.noteDenials(); d.dropped[host] == "" {
+		t.Error("a denial during the drain is no loss")
+	}
+}
+
+// The task's socket is then closed, as after a reset, but its bytes are still due.
+func TestBacklogOutlastsACloseAtBothEnds(t *testing.T) {
+	d := newDestination(t)
+	p := proxyFor(t, d.address)
+	task, server := openPort(t, p).connect(d.address), d.accept()
+	_ = server.SetReadBuffer(4 << 10)
+	_ = server.CloseWrite()
+	wantRest(t, "task", task, "<end>")
+	awaitSender(t, p, func(s sender) bool {
+		if s.upstream != nil && tcpInfo(s.upstream).Notsent_bytes > 0 {
+			return true
+		}
+		_, _ = task.Write(make([]byte, 16<<10)) // a failure ends in the timeout
+		return false
+	})
+	task.Close()
+	awaitSender(t, p, func(s sender) bool { return tcpState(s.task) == unix.BPF_TCP_CLOSE })
+	p.stallTimeout = 0
+	wantDrained(t, p, d.address)
 }
