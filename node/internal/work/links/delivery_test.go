@@ -105,3 +105,16 @@ func TestReceiptIsOnlyForTheUsersNode(t *testing.T) {
 		}
 	}
 }
+
+func TestLinkIsBrokenIfItsNodeGivesNoReceipt(t *testing.T) {
+	c := &Conn{askReceipt: func(context.Context) (receipt, error) { return receipt{}, errors.New("the node is gone") }}
+	c.offered.Store(5)
+	c.peerLeft.Store(true)
+	if !c.WasBroken(t.Context()) {
+		t.Error("bytes without a receipt count as delivered")
+	}
+	c.confirmed.Store(5)
+	if c.WasBroken(t.Context()) {
+		t.Error("bytes with a receipt count as lost")
+	}
+}
