@@ -2,6 +2,7 @@ package links
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"syscall"
 	"time"
@@ -80,7 +81,10 @@ func (c *Conn) WasBroken(ctx context.Context) bool {
 		return false
 	}
 	r, err := c.askReceipt(ctx)
-	return err != nil || !r.Ended
+	if err != nil {
+		return !errors.Is(err, errNotRelayed) // a service that exits resets its links, and then none is relayed to it
+	}
+	return !r.Ended && r.Delivered < c.offered.Load()
 }
 
 // AwaitClose follows a Read that has returned io.EOF. It returns once the target's node has let go of the

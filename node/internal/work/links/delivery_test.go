@@ -118,3 +118,22 @@ func TestLinkIsBrokenIfItsNodeGivesNoReceipt(t *testing.T) {
 		t.Error("bytes with a receipt count as lost")
 	}
 }
+
+func TestResetLinkIsBrokenOnlyIfBytesWereLost(t *testing.T) {
+	for name, c := range map[string]struct {
+		receipt
+		err    error
+		broken bool
+	}{
+		"some are missing":           {receipt: receipt{Delivered: 4}, broken: true},
+		"all have arrived":           {receipt: receipt{Delivered: 5}},
+		"a relayed service has gone": {err: errors.Join(errors.New("no server relays the link"), errNotRelayed)},
+	} {
+		conn := &Conn{askReceipt: func(context.Context) (receipt, error) { return c.receipt, c.err }}
+		conn.offered.Store(5)
+		conn.peerLeft.Store(true)
+		if got := conn.WasBroken(t.Context()); got != c.broken {
+			t.Errorf("%s: broken is %t", name, got)
+		}
+	}
+}

@@ -84,6 +84,9 @@ func (s *Service) openStream(ctx context.Context, namespace, node, method string
 	return s.host.Bulk.SharedStream(ctx, share.Claim{Namespace: namespace, Lasting: true}, node, method, request)
 }
 
+// errNotRelayed means that the link's ends are no longer those of a server's verdict, as after the target's end.
+var errNotRelayed = errors.New(client.DeniedServiceRight)
+
 func (s *Service) askToRelay(ctx context.Context, server string, to destination) (net.Conn, error) {
 	stream, err := s.openStream(ctx, to.namespace, server, methodRelay, to.relay)
 	if err != nil {
@@ -100,6 +103,8 @@ func (s *Service) askToRelay(ctx context.Context, server string, to destination)
 		err = ctx.Err()
 	case response.Refusal == client.DeniedNodeBusy:
 		err = &share.FullError{Namespace: to.namespace, What: "streams from a server to another node"}
+	case response.Refusal == client.DeniedServiceRight:
+		err = fmt.Errorf("server %s: %w", server, errNotRelayed)
 	case response.Refusal != "":
 		err = fmt.Errorf("server %s: %.40s", server, response.Refusal)
 	}
