@@ -111,9 +111,11 @@ func TestResourceSurvivesRestartSnapshotAndBackup(t *testing.T) {
 	}
 
 	var backup bytes.Buffer
-	if _, err := socketClient(t, nodes[0]).SnapshotSave(t.Context(), &backup); err != nil {
-		t.Fatal(err)
-	}
+	until(t, "the backup", func() error { // the nodes have their notes before they have a leader
+		backup.Reset()
+		_, err := socketClient(t, nodes[0]).SnapshotSave(t.Context(), &backup)
+		return err
+	})
 	cfg := testConfig(t, "fresh")
 	if _, err := Init(t.Context(), cfg); err != nil {
 		t.Fatal(err)
