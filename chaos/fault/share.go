@@ -24,6 +24,10 @@ func shareHang(s *Strike) actions {
 			if dir, err = os.MkdirTemp(s.lab.dir, "share"); err != nil {
 				return err
 			}
+			// This is the share once it is back: tasks would wait at a bare mount point.
+			if err := unix.Mount("chaos", dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=700"); err != nil {
+				return fmt.Errorf("mount a share: %w", err)
+			}
 			if server, err = mountUnserved(dir); err != nil {
 				return fmt.Errorf("mount a share: %w", err)
 			}
@@ -46,7 +50,13 @@ func shareHang(s *Strike) actions {
 			err := unix.Unmount(dir, unix.MNT_DETACH)
 			return errors.Join(err, server.Close())
 		},
-		healed: waiting.succeed,
+		healed: func(ctx context.Context) (string, error) {
+			proof, err := waiting.succeed(ctx)
+			if err != nil {
+				return proof, err
+			}
+			return proof, unix.Unmount(dir, unix.MNT_DETACH)
+		},
 	}
 }
 

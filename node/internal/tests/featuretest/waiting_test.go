@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -193,17 +194,19 @@ var waitCauses = map[string]func(*testing.T, *waitCase){
 	},
 }
 
-// hangDirectory mounts a FUSE file system that nobody serves.
+// hangDirectory mounts a FUSE file system that nobody serves, over one that works.
 func hangDirectory(t *testing.T, dir string) (end func()) {
 	device, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	if err != nil && os.Getenv("CI") != "true" {
 		t.Skip("a share that hangs needs /dev/fuse")
 	}
 	secretOK(t, err)
-	end = func() { // it may run twice
+	secretOK(t, unix.Mount("share", dir, "tmpfs", 0, "mode=755"))
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	end = sync.OnceFunc(func() {
 		_ = unix.Unmount(dir, unix.MNT_DETACH)
 		_ = device.Close()
-	}
+	})
 	t.Cleanup(end)
 	secretOK(t, unix.Mount("hung", dir, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0,allow_other", device.Fd())))
 	return end
