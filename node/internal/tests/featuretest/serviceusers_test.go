@@ -11,8 +11,9 @@ import (
 )
 
 // busyServer reads its first connection only once it has a second, to which it says how many bytes that had before a clean end.
+// It stays, because the end of a service refuses a connect that has yet to return.
 const busyServer = `$l = IO::Socket::INET->new(LocalAddr => "127.0.0.1:5432", Listen => 64) or die;
-$first = $l->accept; $second = $l->accept; $sum += $n while $n = sysread $first, $data, 65536; print $second defined $n ? $sum : "reset"`
+$first = $l->accept; $second = $l->accept; $sum += $n while $n = sysread $first, $data, 65536; print $second defined $n ? $sum : "reset"; close $second; sleep`
 
 const connectToDB = `select undef, undef, undef, 0.05 until $c = IO::Socket::INET->new("db:5432"); `
 
@@ -21,7 +22,9 @@ func checkDeliveryAtExit(t *testing.T, cl *client.Client, from, to *nodetest.Nod
 	ctx := t.Context()
 	spec := linkSpec(to)
 	spec.Command = linkPerl(busyServer)
-	spec = linkSpec(from, "db="+accessMust(cl.Submit(ctx, spec))(t).ID+":5432")
+	server := accessMust(cl.Submit(ctx, spec))(t).ID
+	defer func() { accessMust(cl.Cancel(ctx, server))(t) }()
+	spec = linkSpec(from, "db="+server+":5432")
 	spec.Command = linkPerl(connectToDB + `print $c "x" x ` + size)
 	user := accessMust(cl.Submit(ctx, spec))(t).ID
 	nodetest.Eventually(t, func() error {
