@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -65,6 +66,8 @@ type Sandboxes struct {
 // Open prepares this host to run tasks. A host that cannot isolate runs none, and says why; what
 // it may lack nevertheless, the configuration names one by one. Call Close also after an error.
 func Open(cfg Config) (*Sandboxes, error) {
+	// The node makes many directories that tasks see. Its private files have their own modes.
+	syscall.Umask(0o022)
 	s := &Sandboxes{cfg: cfg, proved: make(chan struct{})}
 	settings, err := datadir.Dir(s.config().Data).BesidePredecessor(s.settings())
 	if err != nil {
@@ -101,6 +104,8 @@ func Open(cfg Config) (*Sandboxes, error) {
 // Without stands in for Open where another executor runs the attempts, in tests and measurements.
 // It has no runtime and no probes, and needs no Run.
 func Without(cfg Config, isolates bool) *Sandboxes {
+	// The node makes many directories that tasks see. Its private files have their own modes.
+	syscall.Umask(0o022)
 	s := &Sandboxes{cfg: cfg, proved: make(chan struct{})}
 	s.isolates.Store(isolates)
 	close(s.proved)
