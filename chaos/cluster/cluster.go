@@ -236,7 +236,7 @@ func (c *Cluster) StartNode(n *Node) error {
 	if c.opt.Wrap != nil {
 		c.opt.Wrap(n.index, cmd)
 	}
-	if cmd.Path == c.opt.Binary { // it gets the umask of the shipped units
+	if cmd.Path == c.opt.Binary && cmd.Args[0] == c.opt.Binary { // unless Wrap has replaced it, it gets the umask of the shipped units
 		cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", "-c", `umask 077 && exec "$0" "$@"`}, cmd.Args...)
 	}
 	p, err := startProcess(cmd)
