@@ -76,7 +76,8 @@ func ConvertFiles(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	if spec.DiskBytes = t.DiskBytes; t.DiskBytes != 0 && t.DiskBytes < MinDiskBytes {
 		f.Add("disk_bytes", "must be at least %d MiB", MinDiskBytes>>20)
 	}
-	if spec.StdinBlob = t.StdinBlob; t.StdinBlob == withheldContent {
+	spec.StdinBlob = t.StdinBlob
+	if t.StdinBlob == withheldContent {
 		f.Add("stdin_blob", withheldAdvice)
 	} else if t.StdinBlob != "" && (len(spec.Stdin) > 0 || !fsm.ValidDigest(t.StdinBlob)) {
 		f.Add("stdin_blob", "must be a blob's digest, and cannot be combined with stdin")
