@@ -33,7 +33,7 @@ func TestRefusedForkNamesTheLimitInForce(t *testing.T) {
 			shared = file
 		}
 	}
-	if unix.Access(filepath.Join(filepath.Dir(shared), "pids.peak"), unix.F_OK) != nil {
+	if unix.Access(filepath.Join(filepath.Dir(shared), "pids.peak"), unix.F_OK) != nil && os.Getenv("CI") != "true" {
 		t.Skip("before Linux 6.1, nothing tells the two limits apart")
 	}
 	mustDo(t, os.WriteFile(shared, []byte("14"), 0))
