@@ -120,7 +120,19 @@ func (s *sender) backlog() int64 {
 	return bytes
 }
 
-func unread(conn net.Conn) (bytes int64) {
+func unread(conn net.Conn) int64 {
+	return askSocket(conn, func(fd int) (int, error) { return unix.IoctlGetInt(fd, unix.SIOCINQ) })
+}
+
+// isBackedUp reports whether a socket may have stopped its sender. The kernel decides that by the memory of
+// the packets, which stays taken until the last byte of each has been read. So a full socket can have few unread bytes.
+func isBackedUp(conn net.Conn) bool {
+	return askSocket(conn, func(fd int) (int, error) {
+		return unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_MEMINFO) // its first figure is that memory
+	}) >= uploadBuffer
+}
+
+func askSocket(conn net.Conn, ask func(fd int) (int, error)) (bytes int64) {
 	tcp, ok := unwrap[*net.TCPConn](conn)
 	if !ok {
 		return 0
@@ -130,7 +142,7 @@ func unread(conn net.Conn) (bytes int64) {
 		return 0
 	}
 	_ = socket.Control(func(fd uintptr) { // a closed socket has none
-		queued, _ := unix.IoctlGetInt(int(fd), unix.SIOCINQ)
+		queued, _ := ask(int(fd))
 		bytes = int64(queued)
 	})
 	return bytes
@@ -218,7 +230,7 @@ func (d *draining) endKernel() {
 			continue
 		}
 		s.task.ticket.sender.markSent()
-		if s.host != "" && unread(s.task) >= uploadBuffer {
+		if s.host != "" && isBackedUp(s.task) {
 			d.dropped[s.host] = "a sandbox on gVisor takes its unsent data with it: let the command wait for a response"
 		}
 	}

@@ -39,7 +39,7 @@ func sendAndExit(t *testing.T, p *proxy, task *net.TCPConn) {
 		task.Close()
 	}()
 	awaitSender(t, p, func(s sender) bool {
-		return s.upstream != nil && tcpInfo(s.upstream).Notsent_bytes > 0 && unread(s.task) >= uploadBuffer
+		return s.upstream != nil && tcpInfo(s.upstream).Notsent_bytes > 0 && isBackedUp(s.task)
 	})
 }
 
@@ -133,6 +133,21 @@ func TestDrainFailsATaskWhoseBytesItDrops(t *testing.T) {
 			}
 			wantDrained(t, p, c.want)
 		})
+	}
+}
+
+func TestSocketIsBackedUpUntilItsPacketIsRead(t *testing.T) {
+	d := newDestination(t)
+	from, to := port{t, d.address}.send(""), d.accept()
+	const packet = uploadBuffer - 100 // fits in the first window, and takes more memory than it has bytes
+	must(from.Write(make([]byte, packet)))
+	must(io.ReadFull(to, make([]byte, packet-1)))
+	if !isBackedUp(to) {
+		t.Errorf("it is not, with %d unread bytes", unread(to))
+	}
+	must(io.ReadFull(to, make([]byte, 1)))
+	if isBackedUp(to) {
+		t.Error("an empty socket is")
 	}
 }
 
