@@ -31,6 +31,16 @@ func TestOutputThroughAFilterIsWhole(t *testing.T) {
 	}
 }
 
+func TestCommandWaitsForASlowFilter(t *testing.T) {
+	inParallel(t)
+	idle := idleSandbox(t, testRuntime(t, 0), Limits{})
+	// The first pipeline is a background job, and the second has no part in the output.
+	const script = `exec bash -c 'sleep 100 | cat & echo | sleep 100 >/dev/null 2>&1 & exec > >(sleep 3; cat); echo whole'`
+	if res, out := execScript(t.Context(), t, idle, false, script); out != "whole\n" || res.failed() || res.Message != "" {
+		t.Errorf("%q, %+v", out, res)
+	}
+}
+
 func TestBusyBackgroundProcessDoesNotHoldItsCommand(t *testing.T) {
 	inParallel(t)
 	r := testRuntime(t, 0)

@@ -98,7 +98,7 @@ type Outcome struct {
 // Wait follows a command's exit. The pipes may still hold bytes afterwards.
 func (w *Watcher) Wait(ctx context.Context, r Remains) Outcome {
 	if !r.ToKill {
-		return Outcome{Message: w.awaitAll(ctx, r)}
+		return w.awaitSparing(ctx, r)
 	}
 	sorter := newSorter(r)
 	var expired string
