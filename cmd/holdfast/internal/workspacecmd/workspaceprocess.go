@@ -107,17 +107,20 @@ func processListCmd(a *cli.App) *cobra.Command {
 }
 
 // copyProcessOutput prints a process's output, or with --json one line for each piece.
-func copyProcessOutput(ctx context.Context, a *cli.App, cl *client.Client, workspace, process string, o client.AttachOptions) (*client.ExecResult, error) {
+func copyProcessOutput(ctx context.Context, a *cli.App, cl *client.Client, workspace, process string, o client.AttachOptions) (result *client.ExecResult, dropped int64, err error) {
 	o.Stdout, o.Stderr = a.Out, a.Err
-	o.Dropped = func(n int64) { a.Warn("%s of output are no longer retained", units.FormatSize(n)) }
+	o.Dropped = func(n int64) {
+		dropped += n
+		a.Warn("%s of output are no longer retained", units.FormatSize(n))
+	}
 	if a.JSON {
 		o.Stdout, o.Stderr = outputLines{a, false}, outputLines{a, true}
 	}
-	result, err := cl.AttachProcess(taskio.ThroughRestarts(ctx, a), workspace, process, o)
+	result, err = cl.AttachProcess(taskio.ThroughRestarts(ctx, a), workspace, process, o)
 	if err == nil && a.JSON {
 		err = a.EmitLine(client.ProcessOutput{End: true, Result: result})
 	}
-	return result, err
+	return result, dropped, err
 }
 
 type outputLines struct {
@@ -141,7 +144,7 @@ func processLogsCmd(a *cli.App) *cobra.Command {
 	follow := c.Flags().BoolP("follow", "f", false, "continue until the process ends")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return a.With(func(cl *client.Client) error {
-			result, err := copyProcessOutput(c.Context(), a, cl, args[0], args[1], client.AttachOptions{NoFollow: !*follow})
+			result, _, err := copyProcessOutput(c.Context(), a, cl, args[0], args[1], client.AttachOptions{NoFollow: !*follow})
 			if result != nil {
 				a.Note("the process has ended: %s", cli.Clean(processState(&client.Process{Result: result})))
 				a.WarnIfAny(result.Message)
@@ -161,6 +164,8 @@ After a lost connection it continues through any node. Ctrl-C leaves the process
 running. With --stdin and a process that has a terminal, all keys go to the
 process, and Ctrl-] leaves.
 
+If a file or pipe gets only part of the output, a success exits with 125.
+
 ` + processHelp,
 		Example: "  holdfast workspace attach dev build\n  holdfast workspace attach dev shell -i",
 	}
@@ -177,7 +182,7 @@ process, and Ctrl-] leaves.
 			if *stdin && p.Result == nil {
 				restore = typeInto(ctx, a, cancel, p.Terminal && a.InTTY && !a.JSON, func(in client.ExecInput) error { return cl.SendProcessInput(ctx, args[0], p.ID, in) })
 			}
-			result, err := copyProcessOutput(ctx, a, cl, args[0], p.ID, client.AttachOptions{})
+			result, dropped, err := copyProcessOutput(ctx, a, cl, args[0], p.ID, client.AttachOptions{})
 			if restore(); errors.Is(err, execcmd.ErrDetached) {
 				a.Note("process %s keeps running", cli.Clean(p.ID))
 				return nil
@@ -185,6 +190,9 @@ process, and Ctrl-] leaves.
 				return cli.SelfFailed(c.Context(), err)
 			}
 			a.WarnIfAny(result.Message)
+			if dropped > 0 && result.ExitCode == 0 && taskio.KeepsStdout(a) {
+				return cli.Exit(cli.ExitSelf, fmt.Errorf("process %s has succeeded, but its output here is incomplete: let it write to a file, or read its last part with 'holdfast workspace logs'", cli.Clean(p.ID)))
+			}
 			return cli.Silently(result.ExitCode)
 		}))
 	}
