@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -33,8 +36,7 @@ func copyBack(ctx context.Context, a *cli.App, cl *client.Client, t *client.Task
 	}
 	found, err := cl.Outputs(ctx, t.ID)
 	if archive, ok := found[t.ID]; ok && t.State != "succeeded" {
-		// Partial results must not replace good ones.
-		a.Note("to get the outputs that task %s left: holdfast files %s --to DIR", t.ID, t.ID)
+		copyAside(ctx, a, cl, t.ID, archive, &spec)
 	} else if ok {
 		_, err = downloadOutputs(ctx, a, cl, archive, &spec, ".")
 	} else if err == nil {
@@ -44,6 +46,45 @@ func copyBack(ctx context.Context, a *cli.App, cl *client.Client, t *client.Task
 		return fmt.Errorf("copy back the outputs of task %s: %w\nTry: holdfast files %s --to DIR", t.ID, err, t.ID)
 	}
 	return nil
+}
+
+const (
+	// maxAsideBytes keeps a failed training from filling the user's disk.
+	maxAsideBytes = 1 << 30
+	maxAsideDirs  = 100
+)
+
+// copyAside downloads the outputs of a failed task into a new directory, where they neither
+// replace good ones nor pass for them. Its own failure does not change the exit code.
+func copyAside(ctx context.Context, a *cli.App, cl *client.Client, id string, archive client.Blob, spec *client.TaskSpec) {
+	if archive.Size <= maxAsideBytes && spec.OutputTo == "" && filepath.IsLocal(id) {
+		dir, err := downloadAside(ctx, a, cl, id+"-failed", archive, spec)
+		if err == nil && dir != "" {
+			a.Note("the outputs that task %s left are in %s", id, dir)
+		}
+		if err == nil {
+			return
+		}
+		a.Warn("cannot copy the outputs of task %s: %v", id, err)
+	}
+	a.Note("to get the outputs that task %s left: holdfast files %s --to DIR", id, id)
+}
+
+// downloadAside returns the directory that it has made, or "" if there are no files.
+func downloadAside(ctx context.Context, a *cli.App, cl *client.Client, name string, archive client.Blob, spec *client.TaskSpec) (dir string, err error) {
+	dir, err = name, os.Mkdir(name, 0o777)
+	for n := 2; errors.Is(err, fs.ErrExist) && n <= maxAsideDirs; n++ { // as from another cluster's task with this ID
+		dir = fmt.Sprintf("%s-%d", name, n)
+		err = os.Mkdir(dir, 0o777)
+	}
+	if err != nil {
+		return "", err
+	}
+	got, err := Download(ctx, a, cl, archive, client.GangOutputs(spec.Outputs, spec.Gang), dir)
+	if err != nil || got.Files == 0 {
+		return "", errors.Join(err, os.RemoveAll(dir))
+	}
+	return dir, nil
 }
 
 // OutputFiles is the files command for a task with declared outputs.
