@@ -44,12 +44,16 @@ type findings struct {
 	keys        []string // other stores about which the user has said nothing, and that even a task gets only on request
 	credentials []string // the rest of those
 	links       []dataLink
+
+	environments []string // the names of its virtual environments
+	hasGitFile   bool     // its .git is a file, as in a worktree
 }
 
 // dataLink leads out of its directory, to something that exists here and is no program.
 type dataLink struct{ name, target string }
 
 func (f *findings) noteFile(dir, name string, follow bool, tree *private.Tree, list *ignoreList) {
+	f.noteCheckout(name, list)
 	if !private.MayHoldCredentials(filepath.ToSlash(dir), name) || list.decides(name) {
 		return
 	}
@@ -163,19 +167,25 @@ func (u *inputUpload) checkCredentials(ctx context.Context, input string, found 
 	return nil
 }
 
-// staysPrivate reports whether only their owner and admins will be able to read the inputs. It asks the cluster once.
+// staysPrivate reports whether only their owner and admins will be able to read the inputs.
 func (u *inputUpload) staysPrivate(ctx context.Context) (bool, error) {
 	if !u.ForTasks {
 		return false, nil
 	}
+	limits, err := u.clusterLimits(ctx)
+	return limits.Private, err
+}
+
+// clusterLimits asks the cluster once.
+func (u *inputUpload) clusterLimits(ctx context.Context) (InputLimits, error) {
 	if u.limits == nil {
 		limits, err := u.transfer.client.inputLimits(ctx)
 		if err != nil {
-			return false, err
+			return InputLimits{}, err
 		}
 		u.limits = cmp.Or(limits, new(InputLimits))
 	}
-	return u.limits.Private, nil
+	return *u.limits, nil
 }
 
 // provides reports whether some inputs may have a path of the working directory.
@@ -215,6 +225,16 @@ func remoteName(in Input) string {
 	return path.Clean(in.Name)
 }
 
+func mountTargets(spec *TaskSpec) (targets []string) {
+	for _, m := range spec.Mounts {
+		targets = append(targets, path.Clean(cmp.Or(m.Target, m.Source)))
+	}
+	for _, v := range spec.Volumes {
+		targets = append(targets, path.Clean(v.Target))
+	}
+	return targets
+}
+
 // linkWorks reports whether the task may have the target of a link in its working directory, or needs none.
 func (s uploadStep) linkWorks(name, target string, provides func(string) bool) bool {
 	isOnWayToOutput := slices.ContainsFunc(s.spec.Outputs, func(output string) bool { return blob.Within(path.Clean(output), name) })
@@ -225,13 +245,7 @@ func (s uploadStep) linkWorks(name, target string, provides func(string) bool) b
 		target = path.Join(workDir, path.Dir(name), target)
 	}
 	target = path.Clean(target)
-	present := slices.Clone(systemPaths)
-	for _, m := range s.spec.Mounts {
-		present = append(present, cmp.Or(m.Target, m.Source))
-	}
-	for _, v := range s.spec.Volumes {
-		present = append(present, v.Target)
-	}
+	present := slices.Concat(systemPaths, mountTargets(s.spec))
 	for _, from := range s.inputsFrom {
 		_, dir, _ := strings.Cut(from, ":")
 		present = append(present, path.Join(workDir, dir))

@@ -29,10 +29,22 @@ func forTasks(private bool) *inputUpload {
 
 func collectFor(t *testing.T, script string, step uploadStep, u *inputUpload) error {
 	t.Helper()
-	t.Chdir(t.TempDir())
+	prepareInputs(t, script)
+	return collectPrepared(t, step, u)
+}
+
+// prepareInputs runs a script in a new directory, which it enters and returns.
+func prepareInputs(t *testing.T, script string) string {
+	t.Helper()
+	dir := t.TempDir()
+	t.Chdir(dir)
 	if out, err := exec.CommandContext(t.Context(), "sh", "-ec", "mkdir in ref; echo 1 >ref/g; echo 1 >in/main; "+script).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	return dir
+}
+
+func collectPrepared(t *testing.T, step uploadStep, u *inputUpload) error {
 	if step.spec == nil {
 		step.spec = &TaskSpec{}
 	}

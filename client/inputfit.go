@@ -25,6 +25,7 @@ type InputLimits struct {
 	ImageBytes       int64 `json:"image_bytes,omitempty" doc:"Size of the largest image, as the sum of its unpacked layers"`
 
 	Private bool `json:"private,omitempty" doc:"Every node keeps a task's inputs from all but its owner and admins"`
+	Level   int  `json:"feature_level,omitempty" doc:"The cluster's feature level"`
 }
 
 // inputLimits asks the cluster with an empty upload. It returns nil if the response has none.

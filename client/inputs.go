@@ -64,6 +64,16 @@ type UploadOptions struct {
 	StdinBytes int64
 	// StdinStream is Stdin for what can be read only once. It needs a temporary file.
 	StdinStream io.Reader
+	// WithholdStdin sets TaskSpec.StdinWithheld, if the cluster has the feature level for that.
+	WithholdStdin bool
+}
+
+// DefaultName returns the name of an input that has a Path and no Name.
+func (in Input) DefaultName() string {
+	if name := filepath.Base(in.Path); name != ".." {
+		return name
+	}
+	return "."
 }
 
 // localInput is localSource for a workspace's files, which can have no link that leads out of them.
@@ -90,7 +100,7 @@ func localSource(in Input, local string, rules directoryRules) (Input, blob.Sour
 		in.Name += filepath.Base(in.Path)
 	}
 	unnamed := in.Name == ""
-	in.Name, in.Path = path.Clean(cmp.Or(in.Name, filepath.Base(in.Path))), ""
+	in.Name, in.Path = path.Clean(cmp.Or(in.Name, in.DefaultName())), ""
 	switch {
 	case err != nil:
 		return in, nil, err
@@ -121,6 +131,18 @@ func localSource(in Input, local string, rules directoryRules) (Input, blob.Sour
 	return in, blob.File(local), nil
 }
 
+// absolutePath is filepath.Abs, but leaves the current directory as the kernel does, also if $PWD leads through a link.
+func absolutePath(name string) (string, error) {
+	if !strings.HasPrefix(filepath.Clean(name), "..") {
+		return filepath.Abs(name)
+	}
+	dir, err := os.Getwd()
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	return filepath.Join(dir, name), err
+}
+
 func packDirectory(w io.Writer, dir string, follow bool, rules directoryRules) error {
 	list, err := readIgnoreFile(dir)
 	if err != nil {
@@ -136,7 +158,7 @@ func packDirectory(w io.Writer, dir string, follow bool, rules directoryRules) e
 		return err
 	}
 	defer root.Close()
-	abs, err := filepath.Abs(dir)
+	abs, err := absolutePath(dir)
 	if err != nil {
 		return err
 	}

@@ -61,7 +61,8 @@ type inputUpload struct {
 	stdin    *content // nil without Stdin
 	byPath   map[Input]*content
 	pending  map[*Input]pendingInput
-	limits   *InputLimits // nil until staysPrivate has asked
+	warned   map[string]bool
+	limits   *InputLimits // nil until clusterLimits has asked
 }
 
 // content is a local file or directory, which several inputs may name.
@@ -107,6 +108,9 @@ func (c *Client) uploadSteps(ctx context.Context, o UploadOptions, steps []uploa
 	if err := u.addStdin(); err != nil {
 		return err
 	}
+	if err := u.withholdStdin(ctx, steps); err != nil {
+		return err
+	}
 	u.warnOfPrivateFiles()
 	if err := u.askCluster(ctx); err != nil {
 		return err
@@ -137,6 +141,9 @@ func (u *inputUpload) collect(ctx context.Context, steps []uploadStep) error {
 			return err
 		}
 		if err := u.add(ctx, step, step.directories, true); err != nil {
+			return err
+		}
+		if err := u.completeCheckout(ctx, step); err != nil {
 			return err
 		}
 		for i, item := range step.items {
@@ -181,6 +188,17 @@ func (u *inputUpload) addStdin() error {
 	u.stdin = &content{source: u.Stdin, outline: blob.Outline{Size: u.StdinBytes}, whole: true}
 	u.contents = append(u.contents, u.stdin)
 	return checkBlobSize("standard input", u.StdinBytes)
+}
+
+func (u *inputUpload) withholdStdin(ctx context.Context, steps []uploadStep) error {
+	if !u.WithholdStdin {
+		return nil
+	}
+	limits, err := u.clusterLimits(ctx)
+	for _, step := range steps {
+		step.spec.StdinWithheld = limits.Level >= checkoutLevel
+	}
+	return err
 }
 
 // askCluster starts an empty upload if its plan could refuse large inputs before they are read.

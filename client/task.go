@@ -41,6 +41,10 @@ type TaskSpec struct {
 	DiskBytes int64    `json:"disk_bytes,omitempty" minimum:"0" doc:"Disk space for /work, /tmp and a writable root together, from 8 MiB to storage.max_disk; without it /work has half of the memory limit, in memory"`
 	StdinBlob string   `json:"stdin_blob,omitempty" doc:"Digest of a blob to use as standard input"`
 
+	StdinWithheld bool `json:"stdin_withheld,omitempty" doc:"Let every read of standard input fail, instead of finding it empty. The CLI sets it when it has input that it does not send"`
+
+	Links map[string]string `json:"links,omitempty" doc:"Up to 16 symbolic links, from absolute paths to names in /work. The CLI and SDK add the local paths of input directories if one has a virtual environment. A link is left out if its path is taken or in a mount, on a read-only image, and on gVisor"`
+
 	FilesFrom string `json:"files_from,omitempty" maxLength:"128" doc:"Start with a private copy of the files of template:NAME, of the stopped workspace:NAME, or of the save with this [NAME@]DIGEST. The task also gets the image, runtime and writable root of those files unless it names others, and reads their volumes. Only a template's name is returned"`
 
 	FreshOutputs bool `json:"fresh_outputs,omitempty" doc:"With files_from, start without the files that the save has in the outputs. Directories and inputs stay"`

@@ -275,6 +275,16 @@ type Spec struct {
 
 	// ParentPaths are the host paths that a Slurm job's parent had. They bound those that the job gets without naming them.
 	ParentPaths []PathAccess `cbor:"850,keyasint,omitempty" level:"14,slurm"`
+
+	Links []Link `cbor:"930,keyasint,omitempty" level:"15,links"` // sorted by path
+	// StdinWithheld makes every read of standard input fail.
+	StdinWithheld bool `cbor:"931,keyasint,omitempty" level:"15,stdin_withheld"`
+}
+
+// Link is a symbolic link from a path of the sandbox to a name in its working directory.
+type Link struct {
+	Path string `cbor:"1,keyasint"`
+	Name string `cbor:"2,keyasint"`
 }
 
 // ForBuild reports whether the spec is that of an image build's workspace.

@@ -204,6 +204,9 @@ func (s *stage) addOverlay(spec Spec, mapping int, tmpInTree bool) error {
 			return err
 		}
 	}
+	for _, link := range spec.usableLinks(true) {
+		link.MakeIn(v.merged)
+	}
 	if spec.Writable {
 		return s.addRoot(tree, v.merged, spec, tmpInTree)
 	}

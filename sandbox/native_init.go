@@ -92,6 +92,7 @@ func (c *initProcess) open(ctx context.Context, name string, spec Spec) error {
 	}
 	req := &protocol.SandboxRequest{As: c.who.inside, TmpBytes: lim.TmpBytes, Off: c.rt.off, User: (*linux.UserIDs)(spec.User), Writable: spec.Writable}
 	req.OpenFiles, req.Watches = lim.OpenFiles, lim.Watches
+	req.Links = spec.usableLinks(false)
 	req.Listener = broker.ListenerFlags()
 	req.Setuid = spec.Writable && !slices.ContainsFunc(spec.Mounts, func(m Mount) bool { return m.Writable })
 	req.SetgidDirs = spec.Account != nil || hostUserOf(spec.Mounts) != (User{})

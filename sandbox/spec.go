@@ -93,6 +93,9 @@ type Spec struct {
 
 	Attachments []Attachment
 
+	// Links are made where their paths are free. A read-only image and gVisor get none.
+	Links []Link
+
 	// Program, if set, is a path at which the sandbox has this program, read-only. It needs an Account or a Member.
 	Program string
 	// Hostname, if set, replaces the sandbox's own, and resolves to its loopback address. It needs an Account.

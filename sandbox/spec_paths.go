@@ -1,6 +1,23 @@
 package sandbox
 
-import "holdfast/sandbox/internal/layout"
+import (
+	"slices"
+
+	"holdfast/sandbox/internal/layout"
+	"holdfast/sandbox/internal/protocol"
+)
+
+// Link is a symbolic link in a sandbox.
+type Link = protocol.Link
+
+// usableLinks returns those that belong in the Overlay, or else the others. The launcher must
+// make none in the Overlay, where it would follow a user's links.
+func (s Spec) usableLinks(inOverlay bool) []Link {
+	return slices.DeleteFunc(slices.Clone(s.Links), func(l Link) bool {
+		isThere := s.Overlay != nil && (s.Writable || l.IsIn(s.Overlay.Dirs...) || l.IsIn("/tmp", "/var/tmp"))
+		return isThere != inOverlay || s.Build || validTarget("Links", l.Path, nil) != nil
+	})
+}
 
 // SecretsFolder is where secrets are.
 const SecretsFolder = layout.SecretsFolder

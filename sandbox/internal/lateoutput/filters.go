@@ -26,7 +26,7 @@ func hasFilter(pids []int, commandStdin string) bool {
 	}
 	ended := map[string]bool{}
 	for _, pid := range pids {
-		if name := stream(pid, 0); strings.HasPrefix(name, "pipe:") && name != commandStdin {
+		if name := stream(pid, 0); strings.HasPrefix(name, "pipe:") && name != commandStdin && !isWritable(pid, "0") {
 			ended[name] = true
 		}
 	}

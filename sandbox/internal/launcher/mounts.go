@@ -15,12 +15,12 @@ import (
 
 // grants attaches the mounts that the node opened, already read-only where they
 // must be. No path of the host is looked up here: there is none.
-func (s *script) grants(l *launcher, mounts []protocol.MountTarget, fds []int) {
+func (s *script) grants(l *launcher, mounts []protocol.MountTarget, fds []int, links []protocol.Link) {
 	if last := len(mounts) - 1; last >= 0 && mounts[last].Root {
 		s.rootFS(l, mounts[last], fds[last], mounts[:last], fds)
 		return
 	}
-	own := false
+	own := len(links) > 0
 	for _, m := range mounts {
 		own = own || !layout.InScratch(m.Target)
 	}
@@ -32,6 +32,7 @@ func (s *script) grants(l *launcher, mounts []protocol.MountTarget, fds []int) {
 		s.grant(m, fds[i])
 	}
 	s.coverTrustStores(mounts)
+	s.links(links, mounts)
 	if own {
 		s.group = protocol.CtlReadOnly
 		s.mount("make the root read-only", "", "/", "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|linux.NoSuidNoDev, "")
@@ -44,12 +45,7 @@ func (s *script) grant(m protocol.MountTarget, fd int) {
 		s.innerGrant(m, fd)
 		return
 	}
-	for i := 1; i < len(m.Target); i++ {
-		if m.Target[i] == '/' {
-			// /tmp exists, and grants may share parents.
-			s.do("make parents of "+m.Target, unix.SYS_MKDIRAT, unix.AT_FDCWD, m.Target[:i], 0o755).Maybe()
-		}
-	}
+	s.makeParents(m.Target)
 	switch {
 	case m.Target == "/tmp": // a volume's, which covers the one in memory
 	case m.Prepared:
@@ -60,6 +56,40 @@ func (s *script) grant(m protocol.MountTarget, fd int) {
 		s.do("make "+m.Target, unix.SYS_MKNODAT, unix.AT_FDCWD, m.Target, unix.S_IFREG|0o444, 0)
 	}
 	s.do("attach the grant at "+m.Target, unix.SYS_MOVE_MOUNT, fd, "", unix.AT_FDCWD, m.Target, unix.MOVE_MOUNT_F_EMPTY_PATH)
+}
+
+func (s *script) makeParents(target string) {
+	for i := 1; i < len(target); i++ {
+		if target[i] == '/' {
+			// /tmp exists, and grants may share parents.
+			s.do("make parents of "+target, unix.SYS_MKDIRAT, unix.AT_FDCWD, target[:i], 0o755).Maybe()
+		}
+	}
+}
+
+// links comes after the grants, so that no mount point is reached through one. It writes only to the
+// root and to /tmp, which are new: the way to a link leads through no other mount, and no other link.
+func (s *script) links(links []protocol.Link, mounts []protocol.MountTarget) {
+	var taken []string
+	for _, m := range mounts {
+		if m.Target != "/tmp" {
+			taken = append(taken, m.Target)
+		}
+	}
+	for _, link := range links {
+		ways := []string{link.Path}
+		if linux.Within(link.Path, "/var/tmp") {
+			ways = append(ways, strings.TrimPrefix(link.Path, "/var"))
+		}
+		leadsThrough := func(dir string) bool {
+			return slices.ContainsFunc(ways, func(way string) bool { return linux.Within(way, dir) })
+		}
+		if !slices.ContainsFunc(taken, leadsThrough) {
+			taken = append(taken, ways...)
+			s.makeParents(link.Path)
+			s.do("link "+link.Path, unix.SYS_SYMLINKAT, link.Target, unix.AT_FDCWD, link.Path).Maybe()
+		}
+	}
 }
 
 // ownRoot puts all that is mounted below / into a new root, in which there can be

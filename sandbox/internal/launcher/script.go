@@ -75,7 +75,7 @@ func (l *launcher) write(req *protocol.SandboxRequest, fds []int) ([]string, err
 	s.root(l, req, files.DeviceTrees)
 	s.attachCgroupView(req.CgroupView, files.CgroupView)
 	s.account(req.Account)
-	s.grants(l, req.Mounts, files.Mounts)
+	s.grants(l, req.Mounts, files.Mounts, req.Links)
 	if req.Member != "" {
 		s.coverForMember()
 	}
@@ -124,7 +124,7 @@ func (l *launcher) writeAttach(req *protocol.AttachRequest, fds []int) ([]string
 	if req.TmpBytes > 0 {
 		s.scratch("resize ", unix.MS_REMOUNT, req.TmpBytes)
 	}
-	s.grants(l, req.Mounts, fds[2:])
+	s.grants(l, req.Mounts, fds[2:], nil)
 	return s.End()
 }
 

@@ -50,6 +50,7 @@ type SandboxRequest struct {
 	View        string        `json:"view,omitempty"`         // the directory of its sysView
 	DeviceTrees int           `json:"device_trees,omitempty"` // 0, or as many as layout.DeviceTrees
 	Mounts      []MountTarget `json:"mounts,omitempty"`
+	Links       []Link        `json:"links,omitempty"`
 	Account     *AccountSetup `json:"account,omitempty"`
 	Member      string        `json:"member,omitempty"` // its host name, if its view has layout.MemberDir
 

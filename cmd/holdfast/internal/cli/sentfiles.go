@@ -135,7 +135,7 @@ func (a *App) WatchRoundTrips(dir string, specs []*client.TaskSpec) (done func()
 			if in.Path == "" || in.Declared || len(spec.Outputs) == 0 {
 				continue
 			}
-			u := use{in.Path, cmp.Or(in.Name, filepath.Base(in.Path)), strings.Join(spec.Outputs, "\x00")}
+			u := use{in.Path, cmp.Or(in.Name, in.DefaultName()), strings.Join(spec.Outputs, "\x00")}
 			if !filepath.IsAbs(u.local) {
 				u.local = filepath.Join(dir, u.local)
 			}

@@ -111,7 +111,7 @@ func localScript(spec *client.TaskSpec, script, dir string) (file string, sent b
 		}
 		name := in.Name
 		if info, err := os.Stat(from(in.Path)); name == "" || err == nil && !info.IsDir() && strings.HasSuffix(name, "/") {
-			name += filepath.Base(in.Path)
+			name += in.DefaultName()
 		}
 		below, err := filepath.Rel(name, inWork)
 		if err != nil || !filepath.IsLocal(below) {

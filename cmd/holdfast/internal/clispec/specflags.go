@@ -8,7 +8,6 @@ import (
 	"os"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/pflag"
 
@@ -33,7 +32,7 @@ type Flags struct {
 
 	features []func(*client.TaskSpec) error // see registerSpecFlags
 
-	LargeStdin io.Reader // set by spec if standard input must go through app.upload
+	Input Stdin // set by Spec and AdoptStdin
 }
 
 func (s *Flags) Add(f *pflag.FlagSet) {
@@ -70,11 +69,8 @@ func (s *Flags) Add(f *pflag.FlagSet) {
 	f.IntVar(&s.ioWeight, "io-weight", 0, "relative share of disk I/O under contention, 1 to 1000 (default 100)")
 	f.StringVar(&s.ioRead, "io-read", "", "bytes per second from each disk, as in 10MiB (default no limit)")
 	f.StringVar(&s.ioWrite, "io-write", "", "bytes per second to each disk (default no limit)")
-	f.BoolVarP(&s.Stdin, "stdin", "i", false, "send this command's standard input, of any size")
+	f.BoolVarP(&s.Stdin, "stdin", "i", false, "send this command's standard input, of any size (default only a file that nothing has read from, for run)")
 }
-
-// maxStdin is the size limit of a whole spec.
-const maxStdin = 64 << 10
 
 // Spec builds the spec of command.
 func (s *Flags) Spec(f *pflag.FlagSet, command []string, stdin io.Reader) (client.TaskSpec, error) {
@@ -166,20 +162,9 @@ func (s *Flags) Spec(f *pflag.FlagSet, command []string, stdin io.Reader) (clien
 		return t, cli.Usagef("%w", errors.Join(errs...))
 	}
 	if s.Stdin {
-		b, err := io.ReadAll(io.LimitReader(stdin, maxStdin+1))
-		if err != nil {
-			return t, fmt.Errorf("read standard input: %w", err)
-		}
-		// The server adds defaults, which take less than 128 bytes.
-		if rest, _ := client.EncodeSpec(t); len(b)+len(rest)+128 > maxStdin {
-			s.LargeStdin = unread(b, stdin)
-		} else if utf8.Valid(b) {
-			t.Stdin = string(b)
-		} else {
-			t.StdinBase64 = b
-		}
+		err = s.sendStdin(&t, stdin)
 	}
-	return t, nil
+	return t, err
 }
 
 func ParseEnv(words []string) (map[string]string, error) {

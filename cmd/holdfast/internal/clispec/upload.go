@@ -1,11 +1,9 @@
 package clispec
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -15,8 +13,8 @@ import (
 )
 
 // Upload sends the local inputs of tasks as one transfer, with a progress bar.
-// Relative paths start at dir. stdin is Flags.LargeStdin, or nil.
-func Upload(ctx context.Context, a *cli.App, cl *client.Client, dir string, stdin io.Reader, specs ...*client.TaskSpec) error {
+// Relative paths start at dir.
+func Upload(ctx context.Context, a *cli.App, cl *client.Client, dir string, stdin Stdin, specs ...*client.TaskSpec) error {
 	defer watchUploads(a, dir, specs)()
 	defer a.WatchRoundTrips(dir, specs)()
 	return withUploadOptions(a, dir, stdin, func(o client.UploadOptions) error {
@@ -28,46 +26,21 @@ func Upload(ctx context.Context, a *cli.App, cl *client.Client, dir string, stdi
 // UploadWorkspace is Upload for a workspace, whose inputs get into its saves and templates.
 func UploadWorkspace(ctx context.Context, a *cli.App, cl *client.Client, spec *client.TaskSpec) error {
 	defer watchUploads(a, "", []*client.TaskSpec{spec})()
-	return withUploadOptions(a, "", nil, func(o client.UploadOptions) error { return cl.UploadInputs(ctx, o, spec) })
+	return withUploadOptions(a, "", Stdin{}, func(o client.UploadOptions) error { return cl.UploadInputs(ctx, o, spec) })
 }
 
-func withUploadOptions(a *cli.App, dir string, stdin io.Reader, send func(client.UploadOptions) error) error {
+func withUploadOptions(a *cli.App, dir string, stdin Stdin, send func(client.UploadOptions) error) error {
 	p := a.Progress("uploading")
 	defer p.Clear()
 	o := client.UploadOptions{Dir: dir, Progress: p.Bytes, Warn: func(message string) { p.Clear(); a.Warn("%s", cli.Clean(message)) }}
-	if file, ok := stdin.(*io.SectionReader); ok {
+	o.WithholdStdin = stdin.withheld
+	if file, ok := stdin.large.(*io.SectionReader); ok {
 		o.Stdin = blob.Section(file, 0, file.Size())
 		o.StdinBytes = file.Size()
 	} else {
-		o.StdinStream = stdin
+		o.StdinStream = stdin.large
 	}
 	return send(o)
-}
-
-// unread returns all of standard input after its head was read. For a regular file that is
-// an *io.SectionReader, which has a size and needs no copy.
-func unread(head []byte, stdin io.Reader) io.Reader {
-	stream := io.MultiReader(bytes.NewReader(head), stdin)
-	if input, ok := stdin.(*cli.Input); ok {
-		stdin = input.From
-	}
-	f, ok := stdin.(*os.File)
-	if !ok {
-		return stream
-	}
-	info, err := f.Stat()
-	if err != nil || !info.Mode().IsRegular() {
-		return stream
-	}
-	at, err := f.Seek(0, io.SeekCurrent)
-	if err != nil || at > info.Size() { // files in /proc have no size
-		return stream
-	}
-	if _, err := f.Seek(info.Size(), io.SeekStart); err != nil { // a shell's next command shares the offset
-		return stream
-	}
-	start := at - int64(len(head))
-	return io.NewSectionReader(f, start, info.Size()-start)
 }
 
 // Uploading returns a reader that uploads the local inputs of next's specs. From the
@@ -90,9 +63,9 @@ func Uploading(ctx context.Context, a *cli.App, cl *client.Client, file string, 
 				}
 			}
 			if len(specs) == 1 { // among several, the server refuses only those that do not fit
-				err = UploadTask(ctx, a, cl, filepath.Dir(file), nil, specs[0])
+				err = UploadTask(ctx, a, cl, filepath.Dir(file), Stdin{}, specs[0])
 			} else {
-				err = Upload(ctx, a, cl, filepath.Dir(file), nil, specs...)
+				err = Upload(ctx, a, cl, filepath.Dir(file), Stdin{}, specs...)
 			}
 			if err != nil {
 				queue, end = nil, err
@@ -108,7 +81,7 @@ func Uploading(ctx context.Context, a *cli.App, cl *client.Client, file string, 
 }
 
 // UploadTask is upload for one task, and refuses inputs that it could not hold.
-func UploadTask(ctx context.Context, a *cli.App, cl *client.Client, dir string, stdin io.Reader, spec *client.TaskSpec) error {
+func UploadTask(ctx context.Context, a *cli.App, cl *client.Client, dir string, stdin Stdin, spec *client.TaskSpec) error {
 	job := client.JobSpec{Steps: []client.StepSpec{{TaskSpec: *spec}}}
 	err := UploadJob(ctx, a, cl, dir, stdin, &job)
 	*spec = job.Steps[0].TaskSpec
@@ -116,7 +89,7 @@ func UploadTask(ctx context.Context, a *cli.App, cl *client.Client, dir string, 
 }
 
 // UploadJob is UploadTask for a job's steps and their items.
-func UploadJob(ctx context.Context, a *cli.App, cl *client.Client, dir string, stdin io.Reader, job *client.JobSpec) error {
+func UploadJob(ctx context.Context, a *cli.App, cl *client.Client, dir string, stdin Stdin, job *client.JobSpec) error {
 	defer watchUploads(a, dir, job.TaskSpecs())()
 	watchItems(a, dir, job)
 	defer a.WatchRoundTrips(dir, job.TaskSpecs())()

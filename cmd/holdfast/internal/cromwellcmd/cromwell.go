@@ -94,7 +94,7 @@ func submit(ctx context.Context, a *cli.App, cl *client.Client, call *cromwell.C
 		return err
 	}
 	_, err = engine.Submit(ctx, a, cl, func() (*client.Task, error) {
-		if err := clispec.UploadTask(ctx, a, cl, "", nil, &spec); err != nil {
+		if err := clispec.UploadTask(ctx, a, cl, "", clispec.Stdin{}, &spec); err != nil {
 			return nil, err
 		}
 		// A restarted Cromwell submits a call again if it has not stored its ID. The spec has the workflow's UUID.

@@ -29,7 +29,7 @@ With --json, the result is printed with the last 1 MiB of each output.
 Exit codes:
   the command's own, if it exited
   124  timeout
-  125  holdfast could not run or follow the command
+  125  holdfast could not run or follow the command, or a filter did not finish
   127  the command could not be started
   128+n  killed by signal n; also 137 (SIGKILL) for out of memory`
 
@@ -53,7 +53,7 @@ func Command(a *cli.App, c *cobra.Command, call execCall, detach *DetachFlags) *
 	c.Long = c.Short + ".\n" + c.Long + execHelp
 	f := c.Flags()
 	f.SetInterspersed(false)
-	stdin := f.BoolP("stdin", "i", false, "stream this command's standard input")
+	stdin := f.BoolP("stdin", "i", false, "stream this command's standard input (default only a file that nothing has read from)")
 	tty := f.BoolP("tty", "t", false, "run in a terminal; implies --stdin")
 	env := f.StringArrayP("env", "e", nil, "environment variable as KEY=value; KEY alone copies your value (repeatable)")
 	dir := f.StringP("work-dir", "w", "", "working directory (default the task's)")
@@ -99,6 +99,9 @@ func Command(a *cli.App, c *cobra.Command, call execCall, detach *DetachFlags) *
 			streams, restore := Streams(c.Context(), a, *stdin, *tty)
 			var network networkErrorDetector
 			if streams != nil {
+				if streams.Stdin == nil && !f.Changed("stdin") {
+					streams.Stdin = clispec.UntouchedFile(a.In)
+				}
 				streams.Stderr = io.MultiWriter(streams.Stderr, &network)
 			}
 			result, err := call(cl, c.Context(), args[0], req, streams)
@@ -108,8 +111,8 @@ func Command(a *cli.App, c *cobra.Command, call execCall, detach *DetachFlags) *
 			if err := a.Emit(result, func() { a.WarnIfAny(result.Message) }); err != nil {
 				return err
 			}
-			if !*stdin && !*tty && !a.JSON {
-				taskio.HintUnsentInput(a)
+			if streams != nil && streams.Stdin == nil {
+				clispec.HintUnsentInput(a)
 			}
 			if network.seen && result.ExitCode != 0 && result.Message == "" {
 				a.Note("the sandbox reaches only allowed hosts: use --allow-host HOST, or 'holdfast workspace hosts NAME --add HOST'")

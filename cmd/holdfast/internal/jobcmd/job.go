@@ -148,7 +148,7 @@ in their flags. Local paths are relative to the file:
 		}
 		return a.With(func(cl *client.Client) error {
 			ctx, key := c.Context(), taskio.KeyOf(*given)
-			if err := clispec.UploadJob(ctx, a, cl, filepath.Dir(file.path), nil, &file.spec); err != nil {
+			if err := clispec.UploadJob(ctx, a, cl, filepath.Dir(file.path), clispec.Stdin{}, &file.spec); err != nil {
 				return err
 			}
 			if reuse.dryRun {

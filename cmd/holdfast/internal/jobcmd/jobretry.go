@@ -123,7 +123,7 @@ func retryJob(ctx context.Context, a *cli.App, cl *client.Client, id string, rer
 		return cl.RetryJob(ctx, id, limitsOf(&rerun))
 	}
 	files := client.TaskSpec{Inputs: rerun.Inputs}
-	if err := clispec.Upload(ctx, a, cl, "", nil, &files); err != nil {
+	if err := clispec.Upload(ctx, a, cl, "", clispec.Stdin{}, &files); err != nil {
 		return nil, err
 	}
 	rerun.Inputs = files.Inputs

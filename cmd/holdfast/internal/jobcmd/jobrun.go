@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -158,7 +157,7 @@ func splitIDs(values []string) (ids []string) {
 }
 
 // RunJob is the run command for an array or a task with dependencies.
-func RunJob(ctx context.Context, a *cli.App, cl *client.Client, flags *StepFlags, task client.TaskSpec, stdin io.Reader, detach bool, key taskio.IdempotencyKey) error {
+func RunJob(ctx context.Context, a *cli.App, cl *client.Client, flags *StepFlags, task client.TaskSpec, stdin clispec.Stdin, detach bool, key taskio.IdempotencyKey) error {
 	spec, err := flags.job(a, task)
 	if err != nil {
 		return err

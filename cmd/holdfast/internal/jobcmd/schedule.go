@@ -193,7 +193,7 @@ replaces its whole job, and makes you its owner.`
 		newJob = true
 		locate, err := read(args[1:])
 		if err == nil {
-			err = clispec.UploadJob(ctx, a, cl, filepath.Dir(*path), task.LargeStdin, &spec.Job)
+			err = clispec.UploadJob(ctx, a, cl, filepath.Dir(*path), task.Input, &spec.Job)
 		}
 		if err != nil {
 			return nil, err

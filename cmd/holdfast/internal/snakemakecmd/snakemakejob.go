@@ -88,7 +88,7 @@ func submitSnakemakeJob(ctx context.Context, a *cli.App, cl *client.Client, job 
 	}
 	key := taskio.KeyOf("")
 	submit := func() (*client.Task, error) {
-		if err := clispec.Upload(ctx, a, cl, "", nil, &s.Spec); err != nil {
+		if err := clispec.Upload(ctx, a, cl, "", clispec.Stdin{}, &s.Spec); err != nil {
 			return nil, err
 		}
 		if err := s.Uploaded(); err != nil {

@@ -33,7 +33,11 @@ The command is then optional, and follows the image's entrypoint, as in Docker.
 
 --input uploads local files into the working directory. If the task succeeds,
 each --output is copied to the same path here, replacing files of the same name.
-With --output-to, the outputs go to a bucket instead.
+Those of a task that fails go to the new directory TASK-failed. With --output-to,
+the outputs go to a bucket instead.
+
+A file that is redirected with < becomes the task's standard input. A pipe needs
+--stdin; without it, the task cannot read its standard input.
 
 --array, --each-line, --each-row, --after and --input-from submit a job; see
 'holdfast job'. --each-input gives each of its tasks the file that its line names.
@@ -71,6 +75,9 @@ With --json, the finished task is printed instead of its output.
 				return cli.Usagef("--all-attempts prints output, which --detach and --json do not: give it to 'holdfast logs' later")
 			}
 			spec, err := flags.Spec(c.Flags(), args, a.In)
+			if err == nil {
+				err = flags.AdoptStdin(c.Flags(), &spec, a.In)
+			}
 			if err != nil {
 				return cli.NotTheCommands(err)
 			}
@@ -83,15 +90,19 @@ With --json, the finished task is printed instead of its output.
 				}
 			}
 			clispec.WarnAboutScript(a, client.StepSpec{TaskSpec: spec, InputsFrom: step.Step.InputsFrom}, "")
-			return cli.NotTheCommands(a.With(func(cl *client.Client) error {
+			err = a.With(func(cl *client.Client) error {
 				if isJob {
-					return jobcmd.RunJob(c.Context(), a, cl, &step, spec, flags.LargeStdin, detach, again)
+					return jobcmd.RunJob(c.Context(), a, cl, &step, spec, flags.Input, detach, again)
 				}
-				if err := clispec.UploadTask(c.Context(), a, cl, "", flags.LargeStdin, &spec); err != nil {
+				if err := clispec.UploadTask(c.Context(), a, cl, "", flags.Input, &spec); err != nil {
 					return clispec.UploadFailed(c.Context(), err)
 				}
 				return run(c.Context(), a, cl, spec, detach, step.AllAttempts, again)
-			}))
+			})
+			if err == nil || a.Reached.Load() { // at the end, when a slow writer has had time
+				flags.HintUnsentInput(a, c.Flags())
+			}
+			return cli.NotTheCommands(err)
 		},
 	}
 	// Flags after the command belong to the command.
@@ -114,9 +125,6 @@ func run(ctx context.Context, a *cli.App, cl *client.Client, spec client.TaskSpe
 	}
 	if err != nil {
 		return cli.SelfFailed(ctx, taskio.Unsure(ctx, a, err, key))
-	}
-	if spec.Stdin == "" && len(spec.StdinBase64) == 0 && spec.StdinBlob == "" && !a.JSON {
-		defer taskio.HintUnsentInput(a) // at the end, when a slow writer has had time
 	}
 	if detach {
 		return a.Emit(t, func() { fmt.Fprintln(a.Out, t.ID) })

@@ -3,39 +3,12 @@ package taskio
 import (
 	"cmp"
 	"context"
-	"io"
-	"io/fs"
-	"os"
 	"strings"
 	"time"
 
 	"holdfast/client"
 	"holdfast/cmd/holdfast/internal/cli"
 )
-
-// HintUnsentInput points out input from a pipe or file that the task will not get.
-// It reads nothing: in a shell loop the input belongs to the next command.
-func HintUnsentInput(a *cli.App) {
-	in := a.In
-	if wrapped, ok := in.(*cli.Input); ok {
-		in = wrapped.From
-	}
-	f, ok := in.(*os.File)
-	if !ok {
-		return
-	}
-	if st, err := f.Stat(); err == nil && hasInput(f, st) {
-		a.Note("standard input is not sent to the task: add -i to send it")
-	}
-}
-
-func hasInput(f *os.File, st fs.FileInfo) bool {
-	if st.Mode().IsRegular() {
-		offset, err := f.Seek(0, io.SeekCurrent)
-		return err == nil && offset < st.Size()
-	}
-	return st.Mode()&fs.ModeNamedPipe != 0 && pipeHasData(f)
-}
 
 // HintResult says on stderr what a task's output and exit code do not show.
 func HintResult(a *cli.App, t *client.Task) {

@@ -376,3 +376,14 @@ func placeStdin(a *attempt.Attempt, root *os.Root, content io.Reader) error {
 	a.Sandbox.StdinFile = f
 	return root.Remove(name)
 }
+
+// withholdStdin gives the command the wrong end of a pipe, which it cannot read.
+func withholdStdin(a *attempt.Attempt) error {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	a.Defer(func() { w.Close() })
+	a.Sandbox.StdinFile = w
+	return r.Close()
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
 	"slices"
 	"syscall"
 	"time"
@@ -68,6 +69,14 @@ func SizeAdvice(spec *fsm.Spec) string {
 }
 
 func prepare(ctx context.Context, a *attempt.Attempt, share ShareFunc) error {
+	for _, link := range a.Spec.Links {
+		a.Sandbox.Links = append(a.Sandbox.Links, sandbox.Link{Path: link.Path, Target: path.Join(Path, link.Name)})
+	}
+	if a.Spec.StdinWithheld {
+		if err := withholdStdin(a); err != nil {
+			return err
+		}
+	}
 	mounted := Needed(a.Spec)
 	if !mounted && a.Spec.StdinBlob == "" || a.Spec.Durable || a.Spec.Save != nil { // those bring their own volumes
 		return nil

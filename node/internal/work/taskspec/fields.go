@@ -37,6 +37,8 @@ var specFields = []specField{
 	{convert: convertImage, admit: admitImage, show: showImage},
 	{convert: convertVolumes, admit: needLayers, show: showVolumes}, // after the files, which they must not hide
 	{convert: convertAwaitBackground, show: showAwaitBackground},
+	{convert: convertLinks, show: showLinks},
+	{convert: convertStdinWithheld, show: showStdinWithheld},
 	{convert: convertKeepTmp, show: showKeepTmp},
 	{convert: convertKernelLimits, show: showKernelLimits},
 	{convert: convertHostAccount, show: showHostAccount},

@@ -21,6 +21,7 @@ const WorkspaceCommand = "(workspace)"
 func (s *Admitter) InputLimits() *client.InputLimits {
 	limits := &client.InputLimits{DefaultWorkBytes: defaultMemoryBytes / 2, ImageBytes: images.MaxBytes(s.Host.State)}
 	limits.Private = s.Host.State.Level() >= fsm.PrivateInputsLevel
+	limits.Level = int(s.Host.State.Level())
 	if s.anyNodeMeets(&fsm.Shape{Needs: []string{sandbox.AbilityWritable}}) {
 		limits.SharedBytes = blobs.MaxDisk(s.Host.State)
 	}

@@ -37,6 +37,17 @@ func showAwaitBackground(spec *fsm.Spec, t *client.TaskSpec) {
 	t.KillBackground = spec.KillBackground
 }
 
+func convertStdinWithheld(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
+	spec.StdinWithheld = t.StdinWithheld
+	if t.StdinWithheld && (hasStdin(spec) || t.Slurm != nil) {
+		f.Add("stdin_withheld", "cannot be combined with standard input, or with a Slurm job")
+	}
+}
+
+func showStdinWithheld(spec *fsm.Spec, t *client.TaskSpec) {
+	t.StdinWithheld = spec.StdinWithheld
+}
+
 func convertBuild(t *client.TaskSpec, spec *fsm.Spec, f *problem.Faults) {
 	spec.Build = t.Build
 	if t.Build && (t.Image == "" || !spec.Writable) {

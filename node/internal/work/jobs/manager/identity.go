@@ -22,6 +22,7 @@ func work(spec *fsm.Spec) *fsm.Spec {
 	w.DiskBytes, w.CPUTimeLimit, w.KillGrace, w.OutputLimitBytes, w.OnOutputLimit = 0, 0, 0, 0, 0
 	w.TolerateLimits = false // see limitDifference
 	w.KillBackground = false // AwaitBackground says what it led to
+	w.StdinWithheld = false  // it only tells how the job was submitted
 	if spec.Image != nil {
 		w.Image = &fsm.Image{Digest: spec.Image.Digest}
 	}

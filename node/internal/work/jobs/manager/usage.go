@@ -180,7 +180,7 @@ func (s *stepMeter) areManyAndBrief() bool {
 // gainsFromBatches is false for a spec that has batches, needs a sandbox for each task, or reuses them by default.
 func gainsFromBatches(spec *fsm.Spec) bool {
 	writesVolume := slices.ContainsFunc(spec.Shape.Volumes, func(v fsm.VolumeMount) bool { return v.Mode != fsm.VolumeReadOnly })
-	hasStdin := len(spec.Stdin) > 0 || spec.StdinBlob != ""
+	hasStdin := len(spec.Stdin) > 0 || spec.StdinBlob != "" || spec.StdinWithheld
 	hasProxy := len(spec.AllowHosts)+len(spec.Credentials)+len(spec.Services) > 0
 	ownSandbox := writesVolume || hasStdin || hasProxy || spec.Scratch != nil || spec.CPUTimeLimit != 0 || spec.Shape.Gang.Size > 0
 	newByDefault := len(spec.Mounts)+len(spec.Shape.Volumes) > 0 || spec.Shape.Devices != "" || spec.Runtime != "" || spec.DiskBytes > 0 || spec.Writable

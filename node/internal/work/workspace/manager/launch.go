@@ -108,7 +108,7 @@ func launchProblem(err error) *problem.Error {
 // describeLaunch gives a launch the spec that a request describes.
 func (m *Manager) describeLaunch(c *Request, l *workspace.Launch, t *client.TaskSpec) *problem.Error {
 	t = cmp.Or(t, &client.TaskSpec{})
-	if len(t.Command)+len(t.Outputs)+len(t.Stdin)+len(t.StdinBase64)+len(t.StdinBlob) > 0 {
+	if len(t.Command)+len(t.Outputs)+len(t.Stdin)+len(t.StdinBase64)+len(t.StdinBlob) > 0 || t.StdinWithheld {
 		return problem.InvalidAt("body.spec", "a workspace has no command, stdin or outputs: run commands and copy files after creating it")
 	}
 	if t.AwaitBackground {

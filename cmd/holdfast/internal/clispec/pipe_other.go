@@ -1,8 +1,10 @@
 //go:build !unix
 
-package taskio
+package clispec
 
 import "os"
 
 // pipeHasData assumes that a pipe holds data, where it cannot be polled.
 func pipeHasData(*os.File) bool { return true }
+
+func isFedBySibling(os.FileInfo) bool { return false }
