@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/attempt"
@@ -30,15 +31,6 @@ var packageLists = []string{
 	"/usr/lib/sysimage/rpm/rpmdb.sqlite", "/usr/lib/sysimage/rpm/Packages.db",
 	"/lib/apk/db/installed",
 	"/var/lib/pacman/local",
-}
-
-// libraries are patterns for what is installed beside the system's packages: by make install, pip, R and npm.
-var libraries = []string{
-	"/usr/local/lib*/*.so*",
-	"/usr/local/lib*/python*/*-packages/*-info",
-	"/usr/local/lib*/python*/*-packages/*.py",
-	"/usr/local/lib*/R/site-library/*/DESCRIPTION",
-	"/usr/local/lib*/node_modules/*/package.json",
 }
 
 // pathsOf returns where a task finds its programs among the node's files.
@@ -68,16 +60,29 @@ func isSystemPath(name string) bool {
 }
 
 type digester struct {
-	root string
-	hash hash.Hash
+	root   string
+	hash   hash.Hash
+	newest time.Time // the latest change of what was added
+}
+
+func newDigester(root string) *digester { return &digester{root: root, hash: sha256.New()} }
+
+// combine is 0 if either digest is unknown.
+func combine(paths, local uint64) uint64 {
+	if paths == 0 || local == 0 {
+		return 0
+	}
+	d := newDigester("")
+	fmt.Fprintln(d.hash, paths, local)
+	return d.sum()
 }
 
 // sum is never 0, which stands for unknown.
-func (d digester) sum() uint64 { return max(1, binary.BigEndian.Uint64(d.hash.Sum(nil))) }
+func (d *digester) sum() uint64 { return max(1, binary.BigEndian.Uint64(d.hash.Sum(nil))) }
 
 // outlineOf is a quick digest, which misses only a file that is rewritten in place or installed outside the PATH.
 func outlineOf(root string, paths []string) uint64 {
-	d := digester{root, sha256.New()}
+	d := newDigester(root)
 	for _, name := range slices.Concat(packageLists, paths) {
 		if info, err := os.Lstat(filepath.Join(root, name)); err == nil {
 			fmt.Fprintln(d.hash, name, info.Size(), info.ModTime().UnixNano())
@@ -87,16 +92,10 @@ func outlineOf(root string, paths []string) uint64 {
 }
 
 func digestOf(root string, paths []string) uint64 {
-	d := digester{root, sha256.New()}
+	d := newDigester(root)
 	for _, name := range packageLists {
 		if info, err := os.Stat(filepath.Join(root, name)); err == nil {
 			fmt.Fprintln(d.hash, name, info.Size(), info.ModTime().UnixNano())
-		}
-	}
-	for _, pattern := range libraries {
-		names, _ := fs.Glob(os.DirFS(root), pattern[1:]) // the patterns are valid
-		for _, name := range names {
-			d.add("/" + name)
 		}
 	}
 	var listed []string // /bin is often a link to /usr/bin
@@ -118,13 +117,17 @@ func digestOf(root string, paths []string) uint64 {
 
 // add covers a file and the links that lead to it, and returns where they end. A directory counts only by its
 // name, because a temporary file or Python's cache changes its time.
-func (d digester) add(name string) (target string, isDir bool) {
+func (d *digester) add(name string) (target string, isDir bool) {
 	for range maxLinks {
 		file := filepath.Join(d.root, name)
 		info, err := os.Lstat(file)
-		switch {
-		case err != nil:
+		if err != nil {
 			return name, false
+		}
+		if changed := info.ModTime(); changed.After(d.newest) && !changed.After(time.Now()) { // a time in the future tells nothing
+			d.newest = changed
+		}
+		switch {
 		case info.IsDir():
 			fmt.Fprintln(d.hash, name)
 			return name, true

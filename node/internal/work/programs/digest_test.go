@@ -32,7 +32,7 @@ func (m machine) write(name string, seconds int64) {
 
 func newMachine(t *testing.T) machine {
 	m := machine{t, t.TempDir()}
-	for _, name := range []string{"usr/bin/tool", "usr/lib/jvm/java", "usr/lib/own/bin/x", "usr/libexec/command", "var/lib/dpkg/status", "etc/alternatives/README", "root/secret"} {
+	for _, name := range []string{"usr/bin/tool", "usr/lib/jvm/java", "usr/lib/own/bin/x", "usr/libexec/command", "var/lib/dpkg/status", "etc/alternatives/README", "root/secret", "usr/local/share/tool/script.R"} {
 		m.write(name, 1)
 	}
 	for link, target := range map[string]string{
@@ -43,18 +43,23 @@ func newMachine(t *testing.T) machine {
 	return m
 }
 
+func (m machine) service() *Service {
+	return &Service{Root: m.root, dataDir: filepath.Join(m.root, "usr/local/data"), recent: map[string]measurement{}}
+}
+
 func TestWhatChangesTheDigest(t *testing.T) {
 	paths := pathsOf(&fsm.Spec{Command: []string{"/usr/libexec/command"}, Env: []string{"PATH=/usr/lib/own/bin:/root:/usr/../root:bin"}})
-	first := digestOf(newMachine(t).root, paths)
+	first := newMachine(t).service().present(t.Context(), paths)
 	for name, changes := range map[string]bool{
 		"usr/bin/tool": true, "usr/local/bin/new": true, "usr/lib/jvm/java": true, "usr/lib/own/bin/x": true, "usr/libexec/command": true, "var/lib/dpkg/status": true,
-		"usr/local/lib/python3.13/dist-packages/numpy-2.dist-info/RECORD": true,
+		"usr/local/lib/python3.13/dist-packages/numpy-2.dist-info/RECORD": true, "usr/local/share/tool/script.R": true, "usr/local/etc/tool.conf": true,
 
 		"root/secret": false, "usr/bin/__pycache__/tool.pyc": false, "var/lib/rpm/rpmdb.sqlite-shm": false, "usr/share/doc/x": false,
+		"usr/local/share/tool/__pycache__/x.pyc": false, "usr/local/data/raft.db": false,
 	} {
 		clone := newMachine(t)
 		clone.write(name, 2)
-		if got := digestOf(clone.root, paths) != first; got != changes {
+		if got := clone.service().present(t.Context(), paths) != first; got != changes {
 			t.Errorf("%s: the digest changes: %t", name, got)
 		}
 	}
@@ -65,7 +70,7 @@ func TestWhatChangesTheDigest(t *testing.T) {
 
 func TestTasksShareAMeasurementUntilAProgramIsInstalled(t *testing.T) {
 	m, paths := newMachine(t), pathsOf(&fsm.Spec{})
-	s := &Service{Root: m.root, recent: map[string]measurement{}}
+	s := m.service()
 	first := s.measure(t.Context(), paths, time.Hour)
 	m.write("usr/bin/tool", 2)
 	shared, fresh := s.measure(t.Context(), paths, time.Hour), s.measure(t.Context(), paths, 0)
@@ -78,13 +83,42 @@ func TestTasksShareAMeasurementUntilAProgramIsInstalled(t *testing.T) {
 func TestTasksNoticeAnInstallationAfterAGlance(t *testing.T) {
 	m, paths := newMachine(t), pathsOf(&fsm.Spec{})
 	synctest.Test(t, func(t *testing.T) {
-		s := &Service{Root: m.root, recent: map[string]measurement{}}
+		s := m.service()
 		first := s.forTask(t.Context(), paths)
 		m.write("usr/local/bin/new", 2)
 		shared := s.forTask(t.Context(), paths)
 		time.Sleep(glance)
 		if later := s.forTask(t.Context(), paths); shared != first || later == first {
 			t.Errorf("at first %x, shared %x, later %x", first, shared, later)
+		}
+	})
+}
+
+func TestTaskRecordsLocalFilesAsBeforeItsStart(t *testing.T) {
+	const script = "usr/local/share/tool/script.R"
+	m := newMachine(t)
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := m.service(), t.Context()
+		first := s.localForTask()(ctx)
+		if now := s.localNow(ctx); first == 0 || first != now {
+			t.Errorf("the first task has %x, the node %x", first, now)
+		}
+
+		m.write(script, 2)
+		time.Sleep(lifetime)
+		recorded := s.localForTask()
+		synctest.Wait()
+		corrected := recorded(ctx)
+		if now := s.localNow(ctx); corrected == first || corrected != now {
+			t.Errorf("a task after a correction has %x, the node %x, at first %x", corrected, now, first)
+		}
+
+		time.Sleep(lifetime)
+		m.write(script, time.Now().Unix()) // as if between the start of the task and the scan
+		recorded = s.localForTask()
+		synctest.Wait()
+		if got := recorded(ctx); got != corrected {
+			t.Errorf("a task during a change has %x, want %x", got, corrected)
 		}
 	})
 }

@@ -1,10 +1,11 @@
 // Package programs identifies the programs that a node gives to a task without an image, so that
 // a later job can tell whether that task's result is still what the node would compute.
 //
-// A digest covers the names, sizes and times of the entries in the task's PATH, its command, and the
-// lists of installed packages. It leaves out inodes, so that copies of one machine image are equal.
+// A digest covers the names, sizes and times of the entries in the task's PATH, its command, all of
+// /usr/local, and the lists of installed packages. It leaves out inodes, so that copies of one machine image are equal.
 //
-// Service.mu is a leaf. A measurement has a goroutine, which outlives its caller if a file system hangs.
+// Service.mu and localScanner.mu are leaves. A measurement and a scan each have a goroutine,
+// which outlives its caller if a file system hangs.
 package programs
 
 import (
@@ -26,7 +27,7 @@ const (
 	// methodDigest goes from a server to any node: the paths of a spec -> their digest.
 	methodDigest = "programs.digest"
 
-	// timeout is how long a silent node or file system delays a task or a submission.
+	// timeout is how long a silent file system delays the start of a task.
 	timeout = 5 * time.Second
 	// lifetime is how long tasks share a measurement, unless a directory or a list of packages changes. One
 	// that is out of date only makes a task run again.
@@ -43,7 +44,9 @@ type Service struct {
 	Root string
 
 	host    *feature.Host
+	dataDir string
 	flights singleflight.Group
+	local   localScanner
 
 	mu     sync.Mutex
 	recent map[string]measurement // by the joined paths
@@ -56,39 +59,44 @@ type measurement struct {
 
 // Feature gives access to a node's Service.
 var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
-	s := &Service{Root: "/", host: h, recent: map[string]measurement{}}
+	s := &Service{Root: "/", host: h, dataDir: h.DataDir, recent: map[string]measurement{}}
 	h.RPC.Handle(methodDigest, func(ctx context.Context, _ string, body []byte) (any, error) {
 		var paths []string
 		if err := rpc.Decode(body, &paths); err != nil {
 			return nil, err
 		}
-		return s.measure(ctx, paths, 0), nil
+		return s.present(ctx, paths), nil
 	})
 	return s, nil
 })
 
-// Hook records the digest in the result of a job's task. It is taken before the command starts, so a
+// Hook records the digest in the result of a job's task. It is from before the command starts, so a
 // program that is replaced meanwhile counts as a change.
 var Hook attempt.Hook = func(ctx context.Context, a *attempt.Attempt) error {
 	if a.Spec.Element == nil || a.Spec.Image != nil {
 		return nil
 	}
-	digest := Feature.Of(a.Host).forTask(ctx, pathsOf(a.Spec))
-	a.OnFinish(func(_ context.Context, exit *worker.Exit) { exit.Programs = digest })
+	s := Feature.Of(a.Host)
+	local, digest := s.localForTask(), s.forTask(ctx, pathsOf(a.Spec))
+	a.OnFinish(func(ctx context.Context, exit *worker.Exit) { exit.Programs = combine(digest, local(ctx)) })
 	return nil
 }
 
 // Digest returns what a node would record now for a task with a spec, or 0 if it does not respond.
 func (s *Service) Digest(ctx context.Context, node fsm.NodeID, spec *fsm.Spec) (digest uint64) {
 	if string(node) == s.host.NodeID {
-		return s.measure(ctx, pathsOf(spec), 0)
+		return s.present(ctx, pathsOf(spec))
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
 	defer cancel()
 	if err := s.host.Peers.Call(ctx, string(node), methodDigest, pathsOf(spec), &digest); err != nil {
 		return 0
 	}
 	return digest
+}
+
+func (s *Service) present(ctx context.Context, paths []string) uint64 {
+	return combine(s.measure(ctx, paths, 0), s.localNow(ctx))
 }
 
 // Key is equal for specs that have the same digest on every node.
