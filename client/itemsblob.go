@@ -92,12 +92,17 @@ func (s JobSpec) hasItemsBlob() bool {
 
 // postLongJob sends a job with time for the server to read its items, or the tasks that it reuses.
 func postLongJob[Reply any](ctx context.Context, c *Client, op, path string, spec JobSpec, opts []CallOption) (*Reply, error) {
+	return postLong[Reply](ctx, c, op, path, spec.whole(), opts)
+}
+
+// postLong sends a change that the server may take minutes to check.
+func postLong[Reply any](ctx context.Context, c *Client, op, path string, change any, opts []CallOption) (*Reply, error) {
 	header, err := writeHeader(opts)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", op, err)
 	}
 	header.Set("Content-Type", "application/json")
-	body, err := json.Marshal(spec.whole())
+	body, err := json.Marshal(change)
 	if err != nil {
 		return nil, fmt.Errorf("%s: encode the request: %w", op, err)
 	}

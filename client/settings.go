@@ -31,6 +31,8 @@ type SettingsChange struct {
 	Unset     []string       `json:"unset,omitempty" doc:"Settings to reset to their defaults"`
 	IfVersion *uint64        `json:"if_version,omitempty" doc:"Refuse the change unless this is the current version"`
 	Comment   string         `json:"comment,omitempty"`
+
+	AcceptDataLoss bool `json:"accept_data_loss,omitempty" doc:"Change storage.s3 even if the new bucket lacks stored files"`
 }
 
 // Versioned names something that has a history.
@@ -77,6 +79,9 @@ func (c *Client) Settings(ctx context.Context) (*SettingList, error) {
 
 // ChangeSettings applies all of a change or none, and returns the current version.
 func (c *Client) ChangeSettings(ctx context.Context, change SettingsChange, opts ...CallOption) (*Revision, error) {
+	if change.Set["storage.s3"] != nil { // the server may list the whole bucket
+		return postLong[Revision](ctx, c, "change settings", "/v1/settings", change, opts)
+	}
 	return mutateAs[Revision](ctx, c, "change settings", http.MethodPost, "/v1/settings", change, opts)
 }
 

@@ -68,6 +68,7 @@ func readSettingsFile(a *cli.App, args []string, change *client.SettingsChange) 
 func settingsChangeCmd(a *cli.App, c *cobra.Command, read func([]string, *client.SettingsChange) error) *cobra.Command {
 	var change client.SettingsChange
 	c.Flags().StringVar(&change.Comment, "comment", "", "reason for the change, shown in the history")
+	c.Flags().BoolVar(&change.AcceptDataLoss, "accept-data-loss", false, "change storage.s3 even if the new bucket lacks stored files")
 	version := c.Flags().Uint64("if-version", 0, "refuse the change unless this is the current version")
 	c.RunE = cli.CallAndPrint(a, func(ctx context.Context, cl *client.Client, args []string) (*client.Revision, error) {
 		if err := read(args, &change); err != nil {

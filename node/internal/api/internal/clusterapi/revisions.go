@@ -178,6 +178,11 @@ func (v versioned) rollBack(ctx context.Context, c *core.Call, in *core.BodyInpu
 	if err != nil {
 		return nil, problem.InvalidAt("body.version", "version %d is not valid in this release: %s", old.Version, err)
 	}
+	if change, ofSettings := body.(fsm.ChangeSettings); ofSettings {
+		if err := v.blobs.CheckBucketChange(ctx, change); err != nil {
+			return nil, err
+		}
+	}
 	var index uint64
 	err = v.changeRights(ctx, c, func() (err error) {
 		_, index, err = v.ProposeAs(ctx, c, id, command, body)

@@ -81,6 +81,11 @@ func (s *Routes) changeSettings(ctx context.Context, c *core.Call, in *core.Body
 		change.Set = append(change.Set, row)
 	}
 	c.Target = strings.Join(names, ",")
+	if !req.AcceptDataLoss {
+		if err := s.blobs.CheckBucketChange(ctx, change); err != nil {
+			return nil, err
+		}
+	}
 	var index uint64
 	err := s.changeRights(ctx, c, func() (err error) {
 		index, _, err = s.ProposeChange(ctx, c, fsm.CmdChangeSettings, in.Key, change)
