@@ -74,7 +74,6 @@ func (c *call) plan(ctx context.Context, a createArgs) (p plan, err error) {
 	if wantsNoHosts && len(p.Spec.Services) > len(a.Services) {
 		p.notice = workcopy.JoinNotices(p.notice, "it can still reach the services that it inherits: an empty list of services clears those")
 	}
-	p.notice = workcopy.JoinNotices(p.notice, c.publishOwnVolumes(ctx, p.Spec.Volumes))
 	p.later, err = c.addFiles(ctx, p.Spec, a.Files)
 	return p, err
 }

@@ -6,23 +6,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
-	"holdfast/node/internal/storage/workcopy"
-	"holdfast/node/internal/work/taskspec"
-	"holdfast/node/internal/work/workspace"
 )
 
 // This file tells an agent what volumes do to its results.
 
-const (
-	collectAdvice = "keep results in /work, name them in outputs, and collect them with workspace_write_files and outputs_of"
-
-	// publishTimeout bounds what large changes, or a writer's lost node, add to a call.
-	publishTimeout = 10 * time.Second
-)
+const collectAdvice = "keep results in /work, name them in outputs, and collect them with workspace_write_files and outputs_of"
 
 func checkSweepVolumes(mounts []client.VolumeMount) error {
 	for _, v := range mounts {
@@ -31,27 +22,6 @@ func checkSweepVolumes(mounts []client.VolumeMount) error {
 		}
 	}
 	return nil
-}
-
-// publishOwnVolumes lets a new sandbox read what its caller's workspaces have just written to its volumes,
-// which they would publish only some seconds later. The notice names the volumes for which that has failed.
-func (c *call) publishOwnVolumes(ctx context.Context, mounts []client.VolumeMount) (notice string) {
-	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
-	defer cancel()
-	caller := requestOf(ctx).Caller
-	for _, mount := range mounts {
-		v, _ := c.host.State.Volume(caller.Namespace + "/" + mount.Name)
-		if mount.Mode == client.VolumeReadWrite || v.Holder.Workspace == "" {
-			continue
-		}
-		if taskspec.CheckVolume(c.host.Pipeline, caller, taskspec.ReadVolume, v.Volume) != nil { // the mount will be refused
-			continue
-		}
-		if err := workspace.Feature.Of(c.host).FlushVolume(ctx, v.Volume, caller.Principal); err != nil {
-			notice = workcopy.JoinNotices(notice, fmt.Sprintf("volume %s may lack the latest changes of workspace %s: for those, call workspace_save first", mount.Name, v.Holder.Workspace))
-		}
-	}
-	return notice
 }
 
 func setLabel(spec *client.TaskSpec, key, value string) {

@@ -43,6 +43,9 @@ var findVolume = attempt.DefineMethod("volume.origin", func(ctx context.Context,
 		o.Image, _ = fsm.MemoryVolumes.Get(h.State, task.Namespace()+"/"+pin.Memory)
 	}
 	if q.Mount == 0 && (q.Memory || !readsOnlyPinned(h.State, task)) {
+		if err := flushFor(ctx, h, task, o.Image); err != nil {
+			return o, err
+		}
 		if _, err := h.Propose(ctx, task.Owner, fsm.CmdPinVolumes, pin); err != nil {
 			return o, blobs.AttemptError(err)
 		}

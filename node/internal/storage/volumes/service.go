@@ -30,6 +30,7 @@ const rememberedVolumes = 32
 type Service struct {
 	host     *feature.Host
 	copies   *workcopy.Service
+	flush    Flusher
 	writable sync.Map                                   // has each *volumeMount with an open copy as a key
 	packers  *lru.Cache[fsm.VolumeRef, savefile.Packer] // of each volume's last capture
 }

@@ -166,7 +166,15 @@ type Request struct {
 
 	Restartable bool `cbor:"820,keyasint,omitempty"` // see Options; set by Run
 	Unwanted    bool `cbor:"821,keyasint,omitempty"` // for OpStop: the owner has not asked for the end of the processes
+
+	Age time.Duration `cbor:"850,keyasint,omitempty"` // with OnlyVolumes: changes that are younger need not be published
 }
+
+// OnlyVolumes is the Path of an OpSave that leaves out the workspace's own files. It is made for
+// the readers of a volume, so it does not keep a workspace from being idle.
+const OnlyVolumes = "volumes"
+
+func (r *Request) isUse() bool { return r.Op != 0 && (r.Op != OpSave || r.Path != OnlyVolumes) }
 
 // frame goes from the node to the server. An empty one is a heartbeat.
 type frame struct {

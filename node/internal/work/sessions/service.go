@@ -278,7 +278,7 @@ func (s *Service) serve(ctx context.Context, o opening, conn net.Conn) {
 			_ = p.send(frame{Err: errNotRunning})
 			return
 		}
-		defer func() { leave(req.Op != 0) }()
+		defer func() { leave(req.isUse()) }()
 	}
 	rpc.Keep(conn)
 	if p.send(frame{Fresh: !in.executed.Load()}) != nil || rpc.ReadFrame(conn, &req) != nil {

@@ -24,6 +24,7 @@ type activity struct {
 	writers      int       // sessions that may change files
 	used         bool      // there has been such a session
 	usedAt       time.Time // the idle timeout counts from here
+	changedAt    time.Time // when it was last seen to do what may change files
 	leftAt       time.Time // the end of its last session, or its start
 	awake        bool      // it may have processes besides its own
 	ownProcesses int

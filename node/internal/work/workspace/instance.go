@@ -120,8 +120,8 @@ func (in *instance) BeginCall() (done func()) {
 
 // Control implements sessions.Workspace.
 func (in *instance) Control(ctx context.Context, req sessions.Request) (client.ExecResult, error) {
-	if req.Op == sessions.OpSave && req.Path == onlyVolumes {
-		return client.ExecResult{}, in.flushVolumes(ctx)
+	if req.Op == sessions.OpSave && req.Path == sessions.OnlyVolumes {
+		return client.ExecResult{}, in.flushVolumes(time.Now().Add(-req.Age))
 	}
 	if req.Op == sessions.OpSave && req.Memory && in.canKeepMemory() {
 		return in.saveWithMemory(ctx)
@@ -140,5 +140,6 @@ func (in *instance) Control(ctx context.Context, req sessions.Request) (client.E
 // markChanged notes that the files may have changed. The caller holds Service.mu.
 func (in *instance) markChanged(now time.Time) {
 	in.schedule.Changed(now)
+	in.changedAt = time.Now()
 	in.awake = true
 }

@@ -34,9 +34,10 @@ var recordSave = attempt.DefineMethod("workspace.record", func(ctx context.Conte
 // saveState is what one save of an attempt leaves for the next.
 type saveState struct {
 	saver         workcopy.Saver
-	volumeErr     error // why the last save has not published a volume
-	reportUse     bool  // the state has yet to hear of a use since the rollback or loss of processes
-	imageRecorded bool  // the state has an image that the sandbox has run on from
+	volumeErr     error     // why the last save has not published a volume
+	publishedAt   time.Time // the start of the last save that published all volumes
+	reportUse     bool      // the state has yet to hear of a use since the rollback or loss of processes
+	imageRecorded bool      // the state has an image that the sandbox has run on from
 
 	lastCheckpoint *checkpoint // of the ending
 	crash          string      // why a sandbox that could have kept its processes has none

@@ -14,6 +14,7 @@ import (
 
 	"holdfast/node/internal/framework/attempt"
 	"holdfast/node/internal/framework/feature"
+	"holdfast/node/internal/storage/volumes"
 	"holdfast/node/internal/storage/workcopy"
 	"holdfast/node/internal/work/sessions"
 	"holdfast/node/internal/work/workspace/agentstore"
@@ -72,6 +73,7 @@ var Feature = feature.DefineEverywhere(func(h *feature.Host) (*Service, error) {
 	}
 	s.copies.CountOpen(s.openCopies)
 	s.copies.CountOpen(s.openTaskCopies)
+	volumes.Feature.Of(h).FlushWith(s.flushVolume)
 	s.serveReports()
 	s.serveBalance()
 	s.serveSpares()

@@ -3,6 +3,7 @@ package workspace
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,6 +19,7 @@ import (
 // saveVolumes is one part of a workspace's save. It requires in.saving.
 func (in *instance) saveVolumes(ctx context.Context, kind saveKind, memory *checkpoint) volumes.Outcome {
 	in.service.mu.Lock()
+	began := time.Now()
 	planned := in.life.Ending.Cause != lifecycle.Unplanned
 	in.service.mu.Unlock()
 	final := kind == saveFinal
@@ -27,6 +29,8 @@ func (in *instance) saveVolumes(ctx context.Context, kind saveKind, memory *chec
 	defer in.service.mu.Unlock()
 	if out.Err != nil {
 		in.schedule.Changed(time.Now())
+	} else {
+		in.publishedAt = began
 	}
 	if out.Changed && in.awake {
 		in.usedAt = time.Now()
@@ -34,28 +38,44 @@ func (in *instance) saveVolumes(ctx context.Context, kind saveKind, memory *chec
 	return out
 }
 
-// onlyVolumes is the Path of an OpSave that leaves out the workspace's own files.
-const onlyVolumes = "volumes"
-
 // FlushVolume publishes a volume now, if its writer is a running workspace of an owner.
 func (s *Service) FlushVolume(ctx context.Context, v fsm.Volume, owner string) error {
 	w, _ := s.host.State.Workspace(v.Namespace + "/" + v.Holder.Workspace)
-	if w.Owner != owner || w.Phase() != fsm.PhaseRunning {
+	if w.Owner != owner {
 		return nil
 	}
-	if err := s.request(ctx, w.Run, sessions.Request{Op: sessions.OpSave, Path: onlyVolumes}); err != nil {
+	return s.flushVolume(ctx, v, 0)
+}
+
+// flushVolume is a volumes.Flusher.
+func (s *Service) flushVolume(ctx context.Context, v fsm.Volume, age time.Duration) error {
+	w, _ := s.host.State.Workspace(v.Namespace + "/" + v.Holder.Workspace)
+	if w.Phase() != fsm.PhaseRunning {
+		return nil
+	}
+	if err := s.request(ctx, w.Run, sessions.Request{Op: sessions.OpSave, Path: sessions.OnlyVolumes, Age: age}); err != nil {
 		return err
 	}
 	return s.host.Barrier(ctx) // another server may have recorded it
 }
 
-func (in *instance) flushVolumes(ctx context.Context) error {
+var errFinalSaveFollows = errors.New("the workspace is stopping, and then publishes its volumes: try again")
+
+// flushVolumes publishes what had been written by a time. A save freezes the volumes, so many readers share one.
+func (in *instance) flushVolumes(writtenBy time.Time) error {
 	in.saving.Lock()
 	defer in.saving.Unlock()
-	if in.ctx.Err() != nil { // the final save publishes them
+	if in.ctx.Err() != nil {
+		return errFinalSaveFollows
+	}
+	in.observe(time.Now())
+	in.service.mu.Lock()
+	unchanged := !in.awake && in.publishedAt.After(in.changedAt)
+	in.service.mu.Unlock()
+	if unchanged || in.publishedAt.After(writtenBy) {
 		return nil
 	}
-	return in.saveVolumes(ctx, saveAutomatic, nil).Err
+	return in.saveVolumes(in.ctx, saveAutomatic, nil).Err // a caller that gives up finds it done at its next try
 }
 
 // volumeNotice says why the last save has not published a volume, or is empty.

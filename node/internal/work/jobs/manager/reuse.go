@@ -5,12 +5,15 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"holdfast/client"
 	"holdfast/fsm"
 	"holdfast/node/internal/framework/pipeline"
+	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/storage/archive"
 	"holdfast/node/internal/storage/bucketoutput"
+	"holdfast/node/internal/storage/volumes"
 	"holdfast/node/internal/work/jobs"
 )
 
@@ -43,6 +46,9 @@ func (m *Manager) PlanReuse(ctx context.Context, c *pipeline.Caller, spec *clien
 	if spec.Reuse == "" {
 		return &Reuse{}, nil
 	}
+	if err := m.flushVolumes(ctx, plan); err != nil {
+		return nil, err
+	}
 	s := m.newSearch(m.Host.State.View(), c, plan, 0)
 	if err := s.addNamed(spec.Reuse, prefix+"reuse"); err != nil || len(s.sources) == 0 {
 		return &Reuse{}, err
@@ -59,6 +65,19 @@ func (m *Manager) PlanReuse(ctx context.Context, c *pipeline.Caller, spec *clien
 		offer.Searched = append(offer.Searched, source.earlier.ID)
 	}
 	return &Reuse{Offer: offer, Warnings: s.warnings(offer), changes: changes}, nil
+}
+
+// flushVolumes lets a search compare the versions that a plan's tasks would read.
+func (m *Manager) flushVolumes(ctx context.Context, plan *fsm.JobPlan) error {
+	submitted := time.Now()
+	for i := range plan.Steps {
+		for _, v := range readOnlyVolumes(m.Host.State.View(), plan.Steps[i].Template()) {
+			if err := volumes.Flush(ctx, m.Host, v.Key(), time.Since(submitted)); err != nil {
+				return problem.New(client.CodeUnavailable, "%v", err)
+			}
+		}
+	}
+	return nil
 }
 
 // checkResults refuses a caller who may not read the results of an owner's tasks.
