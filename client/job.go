@@ -126,6 +126,8 @@ type JobStep struct {
 
 	Key []string `json:"key,omitempty" doc:"The columns that identify its tasks"`
 
+	Columns []string `json:"columns,omitempty" doc:"The columns of its items, sorted, for a caller who may see its tasks; omitted from lists, and while the items cannot be read"`
+
 	FindsItems bool `json:"finds_items,omitempty" doc:"Its items come from an earlier step, so a retry can change them"`
 
 	Serves []int    `json:"serves,omitempty" doc:"The ports of a service"`

@@ -101,6 +101,13 @@ func ShowJob(a *cli.App, j *client.Job) {
 		t.Row(s.Name, s.State, tasks, strings.Join(slices.Concat(s.Needs, s.Uses), ","), s.Reason)
 	}
 	t.Print(a.Out)
+	gap := "\n"
+	for _, s := range j.Steps {
+		if len(s.Columns) > 0 {
+			fmt.Fprintf(a.Out, "%sColumns of %s: %s\n", gap, cli.Clean(s.Name), cli.Clean(strings.Join(s.Columns, ", ")))
+			gap = ""
+		}
+	}
 	warnAboutJob(a, j)
 }
 

@@ -80,6 +80,8 @@ type lineCache struct {
 	lines  *lru.Cache[string, []string] // pages
 	bytes  int
 	starts *lru.Cache[string, []pageStart] // of each array's pages, as far as they were read
+
+	columns *lru.Cache[string, []string] // see Columns; it needs no mu
 }
 
 type pageStart struct {
@@ -96,7 +98,11 @@ func newLineCache() (*lineCache, error) {
 		return nil, err
 	}
 	starts, err := lru.New[string, []pageStart](maxIndexedArrays)
-	return &lineCache{lines: lines, starts: starts}, err
+	if err != nil {
+		return nil, err
+	}
+	columns, err := lru.New[string, []string](maxIndexedArrays)
+	return &lineCache{lines: lines, starts: starts, columns: columns}, err
 }
 
 func cachedBytes(lines []string) int {

@@ -47,11 +47,23 @@ func (m *Manager) Show(ctx context.Context, c *pipeline.Caller, j fsm.Job) clien
 	if jobs.SeesTasks(m.Host, c, &j) {
 		out.SlurmFiles = m.failedSlurmFiles(&j)
 		showLateNotes(&j, &out)
+		m.showColumns(ctx, &j, &out)
 	}
 	for _, id := range j.Searched[min(1, len(j.Searched)):] {
 		out.AlsoSearched = append(out.AlsoSearched, id.String())
 	}
 	return out
+}
+
+// columnsTimeout keeps a job visible while stored files cannot be read.
+const columnsTimeout = 2 * time.Second
+
+func (m *Manager) showColumns(ctx context.Context, j *fsm.Job, out *client.Job) {
+	ctx, cancel := context.WithTimeout(ctx, columnsTimeout)
+	defer cancel()
+	for i := range j.Plan.Steps {
+		out.Steps[i].Columns = jobs.Columns(ctx, m.Host, j.Plan.Namespace, &j.Plan.Steps[i])
+	}
 }
 
 // whyJobWaits returns nil if a job has ended or has a running task. It prefers a step that has
