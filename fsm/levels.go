@@ -383,6 +383,8 @@ const (
 
 // Level 15, which no release has shipped.
 const (
+	// ListColumnsLevel is the feature level from which every leader reads a found list with the columns that its step names.
+	ListColumnsLevel = 15
 	// PrivateInputsLevel is the feature level from which every node keeps a task's uploads and standard input from others than its owner and admins.
 	PrivateInputsLevel = 15
 	// RestoredServiceLevel is the feature level of Workspace.RestoredFrom.

@@ -23,7 +23,7 @@ func (s *FileStep) UseFound() (field string, _ error) {
 	}
 	found := &client.FoundItems{
 		From: s.EachFrom, Lines: s.EachLine, Rows: s.EachRow, Files: s.EachFile,
-		Separator: s.Separator, HeaderLine: s.HeaderLine, OddRows: s.OddRows, Inputs: s.EachInput,
+		Separator: s.Separator, HeaderLine: s.HeaderLine, Columns: s.Columns, OddRows: s.OddRows, Inputs: s.EachInput,
 	}
 	if err := CheckFound(found); err != nil {
 		return "each_from", err

@@ -36,7 +36,7 @@ var (
 	rowVariable = lazyregexp.New(RowPrefix + `\w+`)
 )
 
-// RowItems returns an item for each row of a CSV or TSV file. The name is used in errors.
+// RowItems returns an item for each row of a CSV, TSV or JSON file. The name is used in errors.
 func RowItems(name string, text []byte) ([]client.Item, error) {
 	table, err := textfile.ReadTable(name, text)
 	if err != nil {
@@ -58,8 +58,11 @@ func TableItems(name string, table *textfile.Table) ([]client.Item, error) {
 	return items, nil
 }
 
-// RowItem returns the item of a row. names are from CheckTable.
+// RowItem returns the item of a row. names are from CheckTable. Without any, the item is a line.
 func RowItem(names []string, row textfile.Row) client.Item {
+	if len(names) == 0 {
+		return client.Item{Line: row.Text}
+	}
 	item := client.Item{Line: row.Text, Values: make(map[string]string, len(names))}
 	for column, value := range row.Values {
 		item.Values[names[column]] = value
@@ -97,9 +100,15 @@ func CheckRowVariables(step *client.StepSpec) error {
 		return nil
 	}
 	values := step.Items[0].Values
-	for _, variable := range rowVariable().FindAllString(strings.Join(step.Command, " "), -1) {
-		if _, ok := values[strings.TrimPrefix(variable, RowPrefix)]; !ok {
-			return fmt.Errorf("the command uses %s, but the first row names the columns %s", variable, ListColumns(values, RowPrefix, ""))
+	for _, name := range rowVariables(step.Command) {
+		_, isColumn := values[name]
+		namesLine := len(values) == 0 && len(step.Key) == 1 && client.ValueName(step.Key[0]) == name
+		switch {
+		case isColumn || namesLine:
+		case len(values) == 0:
+			return fmt.Errorf("the command uses %s%s, but the items have no columns: use HOLDFAST_ARRAY_LINE, or name them with --columns (columns)", RowPrefix, name)
+		default:
+			return fmt.Errorf("the command uses %s%s, but the list has the columns %s", RowPrefix, name, ListColumns(values, RowPrefix, ""))
 		}
 	}
 	return nil

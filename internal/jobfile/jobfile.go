@@ -22,13 +22,15 @@ type FileStep struct {
 	client.StepSpec
 	EachFrom  string   `json:"each_from,omitempty" doc:"A step, task or job among whose outputs each_line, each_row and each_file look, once it has succeeded"`
 	EachLine  string   `json:"each_line,omitempty" doc:"A file whose lines become lines"`
-	EachRow   string   `json:"each_row,omitempty" doc:"A CSV or TSV file whose rows become items"`
+	EachRow   string   `json:"each_row,omitempty" doc:"A CSV or TSV file whose rows become items, or a JSON array or JSON Lines"`
 	EachFile  string   `json:"each_file,omitempty" doc:"With each_from: one task per output that this PATTERN[:NAME] matches, with the file as an input and its path as the line. A pattern that ends with / matches directories"`
 	EachInput []string `json:"each_input,omitempty" doc:"PATH[:NAME] of an input of each item, in which {} is its line and {COLUMN} a value. With each_from, PATH is STEP:PATH for an output, or starts with a local directory or an s3:// prefix"`
 
 	Separator  string `json:"separator,omitempty" doc:"What separates the values of each_row: tab, space, or one of , ; | :"`
 	HeaderLine int    `json:"header_line,omitempty" doc:"The line of each_row that names the columns, from 1"`
-	OddRows    string `json:"odd_rows,omitempty" enum:"keep,skip" doc:"What becomes of rows of each_row that look like comments, units or totals; default refuse the file"`
+	OddRows    string `json:"odd_rows,omitempty" enum:"keep,skip" doc:"What becomes of rows of each_row that look like comments, units, totals or a count of rows; default refuse the file"`
+
+	Columns []string `json:"columns,omitempty" doc:"The names of the columns of an each_row that has no header"`
 }
 
 // Decode reads the one job in text. The file's name selects the format, and starts every error.
@@ -49,8 +51,8 @@ func Decode(name string, text []byte) (file JobFile, err error) {
 		if step.EachRow != "" && (step.EachLine != "" || step.Lines != nil || step.Items != nil) {
 			return file, fmt.Errorf("%s: step %q has each_row, so it cannot have lines, each_line or items", name, step.Name)
 		}
-		if step.EachRow == "" && (step.Separator != "" || step.HeaderLine != 0 || step.OddRows != "") {
-			return file, fmt.Errorf("%s: step %q has separator, header_line or odd_rows, but no each_row", name, step.Name)
+		if step.EachRow == "" && step.HasTableOptions() {
+			return file, fmt.Errorf("%s: step %q has separator, header_line, columns or odd_rows, but no each_row", name, step.Name)
 		}
 		if field, err := file.Steps[i].UseFound(); err != nil {
 			field = fmt.Sprintf("steps[%d].%s", i, field)

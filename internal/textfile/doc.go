@@ -2,7 +2,7 @@
 //
 // [Read] and [ReadFile] return plain text, [Unmarshal] decodes one YAML
 // document, a [Decoder] decodes a stream of JSON or YAML values, [ParseEnv]
-// reads a .env file and [TableOptions.Read] a CSV or TSV file.
+// reads a .env file and [TableOptions.Read] a CSV, TSV or JSON table.
 // All of them read UTF-8, and UTF-16 that has a byte order mark, with any line
 // ending. They use bounded memory, and report bad input as an [*Error]. Errors
 // name keys but not the values of string fields, which may be secret.

@@ -11,7 +11,7 @@ import (
 	"holdfast/internal/lazyregexp"
 )
 
-// The choices for a row that looks like a comment, units or totals. Only the user knows that it is no data.
+// The choices for a row that looks like a comment, units, totals or a count of rows. Only the user knows that it is no data.
 const (
 	KeepOddRows = "keep"
 	SkipOddRows = "skip"
@@ -28,24 +28,35 @@ var (
 	sumLabel  = lazyregexp.New(`(?i)^\W*(` + totalWords + `|sums?|all|overall)($|[ :(*])`)
 	meanLabel = lazyregexp.New(`(?i)^\W*(mean|average|avg|overall|mittelwert)($|[ :(*])`)
 
+	rowCount = lazyregexp.New(`^\((\d+) (\pL[\pL ]*)\)$`)
+	ruler    = lazyregexp.New(`^[-=+|:,;\s]*(---|===)[-=+|:,;\s]*$`)
+
 	bracketed  = lazyregexp.New(`^(\[.*\]|\(.*\))$`)
 	unitsLabel = lazyregexp.New(`(?i)^\W*(units?|einheit(en)?|unités?)\W*$`)
 	unit       = lazyregexp.New(`^(([pnuµμmcdkMG]?(g|m|l|L|s|mol|Hz|Pa|V|W|J|bp|Da)|[pnuµμm]M|[kMGT]i?[bB]|min|sec|h|hr|yr|ppm|rpm|psi|lbs?|ft|deg|USD|EUR|` +
 		`(second|minute|hour|day|week|month|year|gram|meter|metre|percent|read|cell|byte)s?)[23²³]?(/\S+)?|%|‰|°.?|\$|€)$`)
 )
 
-// settleOddRows applies the user's choice to comments and to rows of units and totals, and refuses them without one.
-func (t *Table) settleOddRows(choice string) error {
-	if choice != "" && choice != KeepOddRows && choice != SkipOddRows {
-		return errorAt(0, "", "--odd-rows (odd_rows) must be keep or skip, not %.40q", choice)
-	}
+// oddRows is a kind of row that is probably no data.
+type oddRows struct {
+	what string
+	find func([]Row) []Row
+}
+
+var (
+	// oddLines need not have a value for each column, and oddValues must.
+	oddLines  = []oddRows{{"a count of rows", findRowCount}}
+	oddValues = []oddRows{{"a line under the header", findRuler}, {"a comment", findComments}, {"units", findUnits}, {"a total", findTotals}}
+	// oddStarts are looked for only in a table without a header, where nothing marks the first row.
+	oddStarts = []oddRows{{"a title", findTitle}}
+)
+
+// settleOddRows applies the user's choice to some kinds of rows, and refuses them without one.
+func (t *Table) settleOddRows(choice string, kinds []oddRows) error {
 	if choice == KeepOddRows {
 		return nil
 	}
-	for _, odd := range []struct {
-		what string
-		find func([]Row) []Row
-	}{{"a comment", findComments}, {"units", findUnits}, {"a total", findTotals}} {
+	for _, odd := range kinds {
 		found := odd.find(t.Rows)
 		if len(found) == 0 {
 			continue
@@ -58,6 +69,36 @@ func (t *Table) settleOddRows(choice string) error {
 			lines[row.Line] = true
 		}
 		t.Rows = slices.DeleteFunc(t.Rows, func(row Row) bool { return lines[row.Line] })
+	}
+	return nil
+}
+
+// findRowCount returns a last row such as psql's "(2 rows)". In another language, its number must be right.
+func findRowCount(rows []Row) []Row {
+	last := len(rows) - 1
+	if last < 0 {
+		return nil
+	}
+	match := rowCount().FindStringSubmatch(strings.TrimSpace(rows[last].Text))
+	if match == nil || match[1] != strconv.Itoa(last) && !strings.HasPrefix(match[2], "row") {
+		return nil
+	}
+	return rows[last:]
+}
+
+// findRuler returns the first row if it underlines the header, as in Markdown.
+func findRuler(rows []Row) []Row {
+	if len(rows) > 0 && ruler().MatchString(rows[0].Text) {
+		return rows[:1]
+	}
+	return nil
+}
+
+// findTitle returns the first row if it has one value, and the others have all of three or more.
+func findTitle(rows []Row) []Row {
+	isSparse := func(row Row) bool { return filled(row) < max(3, len(row.Values)) }
+	if len(rows) > 1 && filled(rows[0]) == 1 && !slices.ContainsFunc(rows[1:], isSparse) {
+		return rows[:1]
 	}
 	return nil
 }

@@ -97,7 +97,11 @@ func tooManyRows(what string, limit int) error {
 // ReadLines is [Read] for a list with an item in each line that is not blank.
 func (l Limits) ReadLines(name string, r io.Reader) ([]byte, error) {
 	check := func(r io.Reader) error { return l.checkItems(NewReader(r), '\n') }
-	return readChecked(name, r, l.Bytes, check, func(r io.Reader) ([]byte, error) { return Read(name, r, l.Bytes) })
+	text, err := readChecked(name, r, l.Bytes, check, func(r io.Reader) ([]byte, error) { return Read(name, r, l.Bytes) })
+	if err != nil {
+		return nil, err
+	}
+	return text, CheckLines(name, text)
 }
 
 // ReadNullSeparated returns, unchanged, a list in which each item ends in NUL.
@@ -129,11 +133,14 @@ func (l Limits) checkItems(r io.Reader, end byte) error {
 }
 
 // checkTable takes the separator and the header from the start of a text. It leaves other mistakes to Parse.
-func (o TableOptions) checkTable(text io.Reader, l Limits) error {
+func (o TableOptions) checkTable(name string, text io.Reader, l Limits) error {
 	buffered := bufio.NewReaderSize(text, headBytes)
 	head, err := buffered.Peek(headBytes)
 	if err != nil && err != io.EOF {
 		return err
+	}
+	if o.isJSON(name, head) {
+		return o.checkJSON(buffered, head, l)
 	}
 	head = head[:bytes.LastIndexByte(head, '\n')+1]
 	if err := checkText(head, 1); err != nil {
@@ -150,7 +157,11 @@ func (o TableOptions) checkTable(text io.Reader, l Limits) error {
 	if _, err := buffered.Discard(len(head) - len(table)); err != nil {
 		return err
 	}
-	for rows := -1; l.Rows == 0 || rows <= l.Rows; { // the first is the header
+	rows := -1 // the first is the header
+	if r.headless {
+		rows = 0
+	}
+	for l.Rows == 0 || rows <= l.Rows {
 		values, err := reader.Read()
 		m.sinceRow = 0
 		if err == io.EOF {

@@ -41,6 +41,10 @@ func TestOversizedInputIsRefusedWhileRead(t *testing.T) {
 		{table, "", strings.Repeat("x,", 10) + "y\n", "it has 11 columns", 3 << 20},
 		{table, "a,b\n", "x," + strings.Repeat("y", 2000) + "\n", "t: more than 16777216 bytes", 18 << 20},
 		{table, "", "\xff\n", "CSV UTF-8", 3 << 20},
+		{table, "[", `"x",`, "t: it has more than 20000 items", 3 << 20},
+		{table, "", "{\"a\": 1}\n", "t: it has more than 20000 items", 3 << 20},
+		{table, `["`, "x", "a line or row has more than", 5 << 20},
+		{table, "[1, x", "x", "t: more than 16777216 bytes", 18 << 20},
 		{lines, "", "x\n", "more than 20000 items", 3 << 20},
 		{lines, "", "x", "a line or row has more than", 3 << 20},
 		{items, "", "x\x00", "more than 20000 items", 3 << 20},
@@ -72,6 +76,10 @@ func TestLargeInputWithinItsLimitsIsRead(t *testing.T) {
 	}
 	if _, err := (TableOptions{}).Read("t", strings.NewReader(text+row), testLimits); err == nil {
 		t.Error("one more row was read")
+	}
+	array := "[" + strings.Repeat(`{"note": "`+strings.Repeat("y", 60)+`"},`, testLimits.Rows-1) + "{}]"
+	if table, err := (TableOptions{}).Read("t", strings.NewReader(array), testLimits); err != nil || len(table.Rows) != testLimits.Rows {
+		t.Errorf("a JSON array in one line: %v", err)
 	}
 	list := strings.Repeat(strings.Repeat("y", 60)+"\n\n", testLimits.Rows)
 	if got, err := testLimits.ReadLines("t", strings.NewReader(list)); err != nil || string(got) != list {

@@ -77,10 +77,10 @@ func TestTablesAsProgramsSaveThem(t *testing.T) {
 		"# made, by hand\nid,file\nx,y\nz,w":  words,
 		"# the samples\nname\nx\n":            `["name"] ["x"]`,
 		"# name,path\nid,file\nx,y\n":         "line 1: it could be a comment, or the header: give --header-line (header_line) as 1 or 2",
-		"1,2\n3,4\n":                          "line 1: it has numbers where the column names belong",
-		"1 2\n3 4\n":                          "line 1: it has numbers where",
-		"# a,b\n1 2\n3 4\n":                   "line 2: it has numbers where",
-		"# results of run 7\n1,2\n3,4\n":      "line 2: it has numbers where",
+		"1,2\n3,4\n":                          `line 1: it has "1" where a column's name belongs`,
+		"1 2\n3 4\n":                          `line 1: it has "1" where`,
+		"# a,b\n1 2\n3 4\n":                   `line 2: it has "1" where`,
+		"# results of run 7\n1,2\n3,4\n":      `line 2: it has "1" where`,
 		"first name\nAda King\nAlan Turing\n": `["first name"] ["Ada King"] ["Alan Turing"]`,
 
 		// R and pandas
@@ -115,7 +115,7 @@ func TestTablesAsProgramsSaveThem(t *testing.T) {
 		"Samples\n\nid,file\nx,y\nz,w\n":                    words,
 		"Samples\t\nid\tfile\nx\ty\nz\tw\n":                 words,
 		"Date:;today;\n;;\na;b;c\n1;2;3\n":                  `["a" "b" "c"] ["1" "2" "3"]`,
-		"```\na\tb\n1\t2\n```\n":                            "line 2: it has 2 value(s)",
+		"```\na\tb\n1\t2\n```\n":                            "line 1: it looks like another format",
 		"dose\n1,5\n2,5\n":                                  "line 1: it could be a title, or the header",
 		"full name\nKing, Ada\nTuring, Alan\n":              "line 1: it could be a title, or the header",
 		"a,\n1,2\n3,4\n":                                    "line 1: it could be a title, or the header",
@@ -163,7 +163,7 @@ func TestTableNotes(t *testing.T) {
 }
 
 func FuzzTable(f *testing.F) {
-	for _, text := range []string{"# a,b\n1,2\n", "T;\n;\na;b\n1;2\n", "\"a\" \"b\"\n\"x\" 1 2\n", "sep=|\na|\xe4\n\"|\n"} {
+	for _, text := range []string{"# a,b\n1,2\n", "T;\n;\na;b\n1;2\n", "\"a\" \"b\"\n\"x\" 1 2\n", "sep=|\na|\xe4\n\"|\n", `[{"a": 1}, {"b": [2]}]`, "a|b\n(0 rows)"} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

@@ -18,6 +18,7 @@ const (
 
 	separatorFlag  = "--separator (separator)"
 	headerLineFlag = "--header-line (header_line)"
+	columnsFlag    = "--columns (columns)"
 )
 
 // separators are tried in this order. A space counts only if none of the others does.
@@ -33,6 +34,7 @@ type reading struct {
 	separator rune
 	header    Row
 	commented bool  // the header starts with "# ", as NumPy writes it
+	headless  bool  // the header is not in the text, and has the line of the first row
 	data      []Row // the first rows
 	titled    bool  // rows above the header are skipped
 	doubt     error // why it must not be used without being asked for
@@ -77,6 +79,9 @@ func chooseReading(text []byte, o TableOptions) (reading, error) {
 	if o.Separator == 0 {
 		o.Separator = p.separator
 	}
+	if len(o.Columns) > 0 {
+		return headlessReading(text, p, o)
+	}
 	if o.Separator != 0 {
 		r := findHeader(text, p, o)
 		return r, r.doubt
@@ -97,16 +102,28 @@ func chooseReading(text []byte, o TableOptions) (reading, error) {
 		return r, r.doubt
 	}
 	plausible = prefer(plausible, func(r reading) bool { return r.separator == '\t' })
+	plausible = prefer(plausible, func(r reading) bool { return !r.titled || !slices.ContainsFunc(r.header.Values, isNumber) })
 	plausible = prefer(plausible, func(r reading) bool { return !r.separatorIsText() })
-	plausible = prefer(plausible, func(r reading) bool { _, err := r.read(text); return err == nil })
-	r := plausible[0]
-	if len(plausible) > 1 {
-		return r, errorAt(r.header.Line, "", "its values could be separated by %q or by %q: choose with %s", r.separator, plausible[1].separator, separatorFlag)
+	top := slices.MinFunc(plausible, func(a, b reading) int { return a.header.Line - b.header.Line }).header
+	plausible = prefer(plausible, func(r reading) bool { return strings.ContainsRune(top.Text, r.separator) }) // the others are part of values
+	r, err := onlyReadable(text, plausible)
+	if err != nil {
+		return r, err
 	}
 	if r.mayBeOneDecimalColumn() {
 		return r, errorAt(r.header.Line, "", "it could have two columns, or one with decimal commas: give %s as ',' for two, or ';' for one", separatorFlag)
 	}
 	return r, r.doubt
+}
+
+// onlyReadable returns the reading that fits all rows, or the first with an error if that decides nothing.
+func onlyReadable(text []byte, readings []reading) (reading, error) {
+	readings = prefer(readings, func(r reading) bool { _, err := r.read(text, SkipOddRows); return err == nil })
+	r := readings[0]
+	if len(readings) > 1 {
+		return r, errorAt(r.header.Line, "", "its values could be separated by %q or by %q: choose with %s", r.separator, readings[1].separator, separatorFlag)
+	}
+	return r, nil
 }
 
 // prefer keeps the readings that are good, if any is.
@@ -161,8 +178,12 @@ func findHeader(text []byte, p preamble, o TableOptions) reading {
 	if !r.titled && p.comment.Text != "" {
 		r.considerComment(text, p.comment)
 	}
-	if r.doubt == nil && !r.commented && len(r.data) > 0 && allNumbers(r.header) {
-		r.doubt = errorAt(r.header.Line, "", "it has numbers where the column names belong: add a row of names, or confirm these with %s %d", headerLineFlag, r.header.Line)
+	if o.confirms(r.header) {
+		r.doubt = nil
+		return r
+	}
+	if r.doubt == nil && !r.commented {
+		r.doubt = r.checkFormat()
 	}
 	if r.doubt == nil && r.mayBeTitle() {
 		r.doubt = errorAt(r.header.Line, "", "it could be a title, or the header: give %s as %d or %d", headerLineFlag, r.header.Line, r.data[0].Line)
@@ -269,7 +290,7 @@ func (r *reading) namesAllColumns() bool {
 func (r *reading) hasRowNames(rows []Row) bool {
 	width := len(r.header.Values) + 1
 	quoted := func(row Row) bool { return strings.HasPrefix(row.Text, `"`) }
-	if len(rows) == 0 || filled(r.header) != width-1 || !quoted(r.header) && (r.separator != '\t' || width == 2) {
+	if r.headless || len(rows) == 0 || filled(r.header) != width-1 || !quoted(r.header) && (r.separator != '\t' || width == 2) {
 		return false
 	}
 	names := map[string]bool{}

@@ -12,17 +12,13 @@ import (
 	"holdfast/cmd/holdfast/internal/cli"
 	"holdfast/cmd/holdfast/internal/clispec"
 	"holdfast/internal/jobfile"
-	"holdfast/internal/textfile"
 )
 
-// readRows returns an item for each row of a CSV or TSV file, and says how it read the file.
-func readRows(a *cli.App, path, separator, oddRows string, headerLine int) (_ []client.Item, err error) {
-	o := textfile.TableOptions{HeaderLine: headerLine, OddRows: oddRows}
-	if o.Separator, err = textfile.ParseSeparator(separator); err != nil {
+// readRows returns an item for each row of a step's each_row, which is at path, and says how it read the file.
+func readRows(a *cli.App, path string, step *jobfile.FileStep) ([]client.Item, error) {
+	o, err := step.TableOptions()
+	if err != nil {
 		return nil, cli.Usagef("%w", err)
-	}
-	if headerLine < 0 {
-		return nil, cli.Usagef("the header cannot be in line %d: lines count from 1", headerLine)
 	}
 	name, in := "standard input", a.In
 	if path != "-" {
@@ -45,6 +41,9 @@ func readRows(a *cli.App, path, separator, oddRows string, headerLine int) (_ []
 	for _, note := range table.Notes {
 		a.Warn("%s: %s", name, note)
 	}
+	if len(table.Columns) == 0 {
+		return items, nil
+	}
 	var columns []string
 	for _, column := range table.Columns {
 		columns = append(columns, strconv.Quote(column))
@@ -56,7 +55,7 @@ func readRows(a *cli.App, path, separator, oddRows string, headerLine int) (_ []
 // addItems applies --each-row and --each-input to a step that has its lines.
 func (s *StepFlags) addItems(a *cli.App, step *client.StepSpec) (err error) {
 	if s.eachRow != "" {
-		if step.Items, err = readRows(a, s.eachRow, s.separator, s.oddRows, s.headerLine); err != nil {
+		if step.Items, err = readRows(a, s.eachRow, s.fileStep(*step)); err != nil {
 			return err
 		}
 		if err := jobfile.CheckRowVariables(step); err != nil {
@@ -70,12 +69,17 @@ func (s *StepFlags) addItems(a *cli.App, step *client.StepSpec) (err error) {
 	return nil
 }
 
+// fileStep returns a step with the flags about its items, as a job file would have them.
+func (s *StepFlags) fileStep(step client.StepSpec) *jobfile.FileStep {
+	return &jobfile.FileStep{
+		StepSpec: step, EachFrom: s.eachFrom, EachLine: s.eachLine, EachRow: s.eachRow, EachFile: s.eachFile, EachInput: s.eachInput,
+		Separator: s.separator, HeaderLine: s.headerLine, Columns: s.columns, OddRows: s.oddRows,
+	}
+}
+
 // useFound applies --each-from, and the flags that go with it.
 func (s *StepFlags) useFound(step *client.StepSpec) error {
-	file := jobfile.FileStep{
-		EachFrom: s.eachFrom, EachLine: s.eachLine, EachRow: s.eachRow, EachFile: s.eachFile, EachInput: s.eachInput,
-		Separator: s.separator, HeaderLine: s.headerLine, OddRows: s.oddRows,
-	}
+	file := s.fileStep(*step)
 	if field, err := file.UseFound(); err != nil {
 		return cli.Usagef("--%s: %w", strings.ReplaceAll(field, "_", "-"), err)
 	}
@@ -92,7 +96,7 @@ func addFileItems(a *cli.App, step *jobfile.FileStep, dir string) (field string,
 		if !filepath.IsAbs(rows) {
 			rows = filepath.Join(dir, rows)
 		}
-		if step.Items, err = readRows(a, rows, step.Separator, step.OddRows, step.HeaderLine); err != nil {
+		if step.Items, err = readRows(a, rows, step); err != nil {
 			return "each_row", err
 		}
 		if err := jobfile.CheckRowVariables(&step.StepSpec); err != nil {

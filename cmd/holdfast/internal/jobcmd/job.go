@@ -117,11 +117,11 @@ func jobSubmitCmd(a *cli.App) *cobra.Command {
 		Long: `Submit a job from a YAML or JSON file, or from standard input for "-", and print
 its ID. A step is a task spec that may also have needs, inputs_from, after_any,
 after_each, array, lines, items, each_from, each_line, each_row, each_file,
-separator, header_line, odd_rows, each_input, each_object, key, partners, batch,
-max_parallel, max_failures, temporary_outputs, reusable, serves, ready and
-ready_timeout; see reference/job-files.md in the manual. An env beside steps
-applies to them all. Volumes, mounts, inputs and use_secrets may be written as
-in their flags. Local paths are relative to the file:
+separator, header_line, columns, odd_rows, each_input, each_object, key,
+partners, batch, max_parallel, max_failures, temporary_outputs, reusable,
+serves, ready and ready_timeout; see reference/job-files.md in the manual. An
+env beside steps applies to them all. Volumes, mounts, inputs and use_secrets
+may be written as in their flags. Local paths are relative to the file:
 
   steps:
     - name: square

@@ -23,6 +23,7 @@ var stepFieldFlags = map[string]string{
 	"array": "--array", "lines": "--each-line", "items": "--each-row", "max_parallel": "--max-parallel", "max_failures": "--max-failures",
 	"needs": "--after", "inputs_from": "--input-from", "after_any": "--after-any", "after_each": "--after-each", "batch": "--batch",
 	"key": "--key", "each_from": "--each-from", "each_input": "--each-input", "each_file": "--each-file", "each_line": "--each-line", "each_row": "--each-row",
+	"columns": "--columns",
 }
 
 // StepFlags turn a command into a job of one step.
@@ -34,6 +35,7 @@ type StepFlags struct {
 	eachRow     string
 	separator   string
 	headerLine  int
+	columns     []string
 	oddRows     string
 	eachInput   []string
 	followLinks bool
@@ -46,12 +48,13 @@ type StepFlags struct {
 func (s *StepFlags) AddArray(f *pflag.FlagSet) {
 	f.StringVar(&s.Step.Array, "array", "", "run one task per index, as in 1-1000, 0-90:10,95 or 1-100%10 (10 at a time); see $HOLDFAST_ARRAY_INDEX")
 	f.StringVar(&s.eachLine, "each-line", "", "run one task per line of this `file` (- is stdin); see $HOLDFAST_ARRAY_LINE")
-	f.StringVar(&s.eachRow, "each-row", "", "run one task per row of this CSV or TSV `file` with a header; see $HOLDFAST_ROW_COLUMN")
+	f.StringVar(&s.eachRow, "each-row", "", "run one task per row of this CSV or TSV `file`, or per item of a JSON array or JSON Lines; see $HOLDFAST_ROW_COLUMN")
 	f.StringVar(&s.eachFrom, "each-from", "", "once the task or job with this `ID` has succeeded, find --each-line, --each-row or --each-file among its outputs; --each-input then takes ID:PATH for one of those")
 	f.StringVar(&s.eachFile, "each-file", "", "with --each-from: run one task per output that this `PATTERN[:NAME]` matches, with that file as an input; a pattern that ends with / matches directories")
 	f.StringVar(&s.separator, "separator", "", "what separates the values of --each-row: tab, space, or one of , ; | : (default what the file shows)")
 	f.IntVar(&s.headerLine, "header-line", 0, "the line of --each-row that names the columns, from 1 (default what the file shows)")
-	f.StringVar(&s.oddRows, "odd-rows", "", "keep or skip the rows of --each-row that look like comments, units or totals (default refuse the file)")
+	f.StringSliceVar(&s.columns, "columns", nil, "the `names` of the columns of an --each-row that has no header, as in chrom,start,end")
+	f.StringVar(&s.oddRows, "odd-rows", "", "keep or skip the rows of --each-row that look like comments, units, totals or a count of rows (default refuse the file)")
 	f.StringArrayVar(&s.eachInput, "each-input", nil, "like --input for each task alone; in `PATH[:NAME]`, {} is its line and {COLUMN} a value of its row; a pattern such as s3://BUCKET/DIR/* runs one task per object (repeatable)")
 	f.StringSliceVar((*[]string)(&s.Step.Key), "key", nil, "identify the tasks by these `columns` of their rows instead of by index, as in sample,lane; for lines and objects, give any one name; with only --after-each, run one task per distinct key of that job")
 	f.BoolVarP(&s.null, "null", "0", false, "the items of --each-line end in NUL, as from find -print0")
@@ -89,8 +92,8 @@ func (s *StepFlags) Check(f *pflag.FlagSet) (given bool, err error) {
 	if s.eachFrom != "" && (s.null || s.eachLine == "-" || s.eachRow == "-") {
 		return true, cli.Usagef("--each-from reads an output with an item in each line, so it takes neither --null nor standard input")
 	}
-	if s.eachRow == "" && (s.separator != "" || s.headerLine != 0 || s.oddRows != "") {
-		return true, cli.Usagef("--separator, --header-line and --odd-rows need --each-row")
+	if s.eachRow == "" && s.fileStep(s.Step).HasTableOptions() {
+		return true, cli.Usagef("--separator, --header-line, --columns and --odd-rows need --each-row")
 	}
 	if s.eachLine == "-" && f.Changed("stdin") {
 		return true, cli.Usagef("--each-line - and --stdin cannot both read standard input")

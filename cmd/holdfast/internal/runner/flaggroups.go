@@ -21,7 +21,7 @@ var flagGroups = []struct{ title, flags string }{
 	{"Files", "input files-from max-tree-bytes follow-links output optional-output fresh-outputs keep-outputs output-to overwrite disk scratch keep volume mount host-account containers"},
 	{"Network and secrets", "allow-host service deny-address credential network use-secret secret-env secret"},
 	{"Limits", "cpus max-cpus cpu-millis memory gpus device pids open-files file-watches tolerate-limits timeout cpu-time grace await-background kill-background output-limit on-output-limit io-read io-write io-weight"},
-	{"Arrays and dependencies", "array each-line each-row each-from each-file separator header-line odd-rows each-input key null batch max-parallel max-failures after after-any after-each input-from reuse reusable dry-run"},
+	{"Arrays and dependencies", "array each-line each-row each-from each-file separator header-line columns odd-rows each-input key null batch max-parallel max-failures after after-any after-each input-from reuse reusable dry-run"},
 	{"Scheduling and retries", "gang gang-ends-with-first priority preemptible constraint ability placement queue-timeout retry retry-backoff retry-on retry-memory resume on-lost lost-after"},
 }
 

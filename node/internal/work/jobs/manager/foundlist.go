@@ -31,6 +31,10 @@ type foundList struct {
 	file    string   // the output that lists them, or "" if they are outputs themselves
 	columns []string // nil if the rows have only their Text
 	rows    []foundRow
+
+	firstTable *origin              // of each_row: the first that is not blank
+	keyed      bool                 // its rows are JSON objects
+	columnsOf  map[*origin][]string // of the rows of each such table, which may be fewer than columns
 }
 
 // foundRow is a row, a line or a file.
@@ -41,10 +45,14 @@ type foundRow struct {
 }
 
 func (l *foundList) item(i int) client.Item {
-	if l.columns == nil {
-		return client.Item{Line: l.rows[i].Text}
+	row := l.rows[i].Row
+	if own := l.columnsOf[l.rows[i].from]; l.keyed && !slices.Equal(own, l.columns) {
+		row.Values = make([]string, len(l.columns))
+		for at, column := range own {
+			row.Values[slices.Index(l.columns, column)] = l.rows[i].Values[at]
+		}
 	}
-	return jobfile.RowItem(l.columns, l.rows[i].Row)
+	return jobfile.RowItem(l.columns, row)
 }
 
 // where names an item in an error.
@@ -183,25 +191,34 @@ func (f *filling) readList(ctx context.Context, files *foundFiles) (*foundList, 
 		if err == nil && missing != "" {
 			err = invalid("%s does not exist: the task must write it, and leaves it empty if there are no items", from.name(list.file))
 		}
-		if err == nil {
-			err = memory.add(ctx, foundRowBytes*bytes.Count(text, []byte("\n")))
-		}
 		if err != nil {
 			return nil, err
 		}
 		if f.Found.Rows != "" {
 			err = f.addRows(ctx, list, from, text, memory)
 		} else {
-			err = list.addLines(from, text)
+			err = list.addLines(ctx, from, text, memory)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
+	if list.firstTable == nil {
+		return list, nil
+	}
+	if err := f.checkColumns(list.columns); err != nil {
+		return nil, invalid("%s: %s", list.firstTable.name(list.file), err)
+	}
 	return list, nil
 }
 
-func (l *foundList) addLines(from *origin, text []byte) error {
+func (l *foundList) addLines(ctx context.Context, from *origin, text []byte, memory *scratchMemory) error {
+	if err := textfile.CheckLines(from.name(l.file), text); err != nil {
+		return invalid("%s", err)
+	}
+	if err := memory.add(ctx, foundRowBytes*bytes.Count(text, []byte("\n"))); err != nil {
+		return err
+	}
 	number := 0
 	for line := range strings.SplitSeq(string(text), "\n") {
 		number++
@@ -213,64 +230,6 @@ func (l *foundList) addLines(from *origin, text []byte) error {
 		}
 	}
 	return nil
-}
-
-func (f *filling) addRows(ctx context.Context, list *foundList, from *origin, text []byte, memory *scratchMemory) error {
-	separators := 0
-	for _, separator := range []byte("\t,;|: ") {
-		separators += bytes.Count(text, []byte{separator})
-	}
-	if err := memory.add(ctx, foundValueBytes*separators); err != nil {
-		return err
-	}
-	o := textfile.TableOptions{HeaderLine: f.Found.HeaderLine, OddRows: f.Found.OddRows, MayBeEmpty: true}
-	o.Separator, _ = textfile.ParseSeparator(f.Found.Separator) // the submission has checked it
-	name := from.name(list.file)
-	table, err := o.Parse(name, text)
-	if err != nil {
-		return invalid("%s", err)
-	}
-	columns, err := jobfile.CheckTable(name, table)
-	switch {
-	case err != nil:
-		return invalid("%s", err)
-	case len(columns) == 0:
-		return nil
-	case list.columns == nil:
-		list.columns = columns
-		if err := f.checkColumns(columns); err != nil {
-			return invalid("%s: %s", name, err)
-		}
-	case !slices.Equal(columns, list.columns):
-		return invalid("%s has the columns %.300s, but an earlier task's list has %.300s", name, strings.ToLower(strings.Join(columns, ", ")), strings.ToLower(strings.Join(list.columns, ", ")))
-	}
-	if len(f.notes) == 0 && len(table.Notes) > 0 {
-		f.notes = append(f.notes, name+": "+strings.Join(table.Notes, "; "))
-	}
-	for _, row := range table.Rows {
-		if err := list.add(row, from); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkColumns refuses a header that lacks a column which the step uses. Otherwise a
-// list of one row without a header would pass for an empty one.
-func (f *filling) checkColumns(columns []string) error {
-	probe := jobfile.RowItem(columns, textfile.Row{Values: columns})
-	step := client.StepSpec{TaskSpec: client.TaskSpec{Command: f.step.Template().Command}, Items: []client.Item{probe}}
-	if err := jobfile.CheckRowVariables(&step); err != nil {
-		return err
-	}
-	for _, template := range f.Found.Inputs {
-		in, _ := jobfile.ParseFoundInput(template) // the submission has checked it
-		if _, _, err := in.Select(&probe); err != nil {
-			return fmt.Errorf("%q: %w", template, err)
-		}
-	}
-	_, err := client.Key(shownColumns(f.step)).Reader()(probe)
-	return err
 }
 
 // filePattern is a parsed each_file.

@@ -12,7 +12,6 @@ import (
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/internal/jobfile"
-	"holdfast/internal/textfile"
 	"holdfast/node/internal/framework/pipeline"
 	"holdfast/node/internal/framework/problem"
 	"holdfast/node/internal/work/taskspec"
@@ -49,14 +48,8 @@ func checkFound(step *client.StepSpec, f *problem.Faults) {
 	if err := jobfile.CheckFound(found); err != nil {
 		f.Add("each_from", "%s", err)
 	}
-	if _, err := textfile.ParseSeparator(found.Separator); err != nil {
-		f.Add("separator", "%s", err)
-	}
-	if found.HeaderLine < 0 {
-		f.Add("header_line", "lines count from 1")
-	}
-	if !slices.Contains([]string{"", textfile.KeepOddRows, textfile.SkipOddRows}, found.OddRows) {
-		f.Add("odd_rows", "is %.40q, want keep or skip", found.OddRows)
+	if _, err := foundTableOptions(*step, found); err != nil {
+		f.Add("each_row", "%s", err)
 	}
 	if found.Lines != "" && len(step.Key) > 1 {
 		f.Add("key", "lines have no columns, so their key has a single name, such as line")
@@ -117,6 +110,10 @@ func (p *latePlanner) mark(ctx context.Context, spec *client.StepSpec) (err erro
 	p.step.Late = &fsm.Late{Finds: spec.Found != nil}
 	r := recipe{Found: spec.Found, Partners: spec.Partners, Reusable: spec.Reusable}
 	if hasList(spec.Found) {
+		level := p.Host.State.RequireLevel(fsm.ListColumnsLevel, "columns with each_from")
+		if len(spec.Found.Columns) > 0 && level.Code != fsm.OK {
+			return problem.New(client.CodeConflict, "%s", level.Detail)
+		}
 		r.Found = new(*spec.Found)
 		r.Found.Directories = nil
 		if r.Needs, err = p.planList(ctx, spec.Found); err != nil {
