@@ -17,10 +17,11 @@ const (
 
 // sorter kills the processes that a command has left, except for its filters.
 type sorter struct {
-	stdin   string
+	remains Remains
 	filters map[int]bool    // a filter stays one when it has closed its input
 	killed  map[int]process // their readers may still have been starting
-	ranOn   *process        // the first that was given time, although it may be no filter
+	ranOn   []process       // those that were given time, although they may be no filters
+	servers servers         // only with Remains.FailIfBusy
 
 	exitedAt time.Time
 
@@ -31,7 +32,15 @@ type sorter struct {
 
 func newSorter(r Remains) *sorter {
 	now := time.Now()
-	return &sorter{stdin: r.Stdin, filters: map[int]bool{}, killed: map[int]process{}, exitedAt: now, watchedSince: now, firstTicks: map[int]int{}}
+	return &sorter{
+		remains: r, filters: map[int]bool{}, killed: map[int]process{}, servers: newServers(),
+		exitedAt: now, watchedSince: now, firstTicks: map[int]int{},
+	}
+}
+
+func (s *sorter) wasKilled(pid int) bool {
+	_, killed := s.killed[pid]
+	return killed
 }
 
 // read leaves out the processes that have exited or been killed.
@@ -39,8 +48,8 @@ func (s *sorter) read(pids []int) map[int]process {
 	all := map[int]process{}
 	for _, pid := range pids {
 		p, alive := readProcess(pid)
-		if _, dying := s.killed[pid]; alive && !dying {
-			p.readDescriptors(s.stdin)
+		if alive && !s.wasKilled(pid) {
+			p.readDescriptors(s.remains.Stdin)
 			p.readThreads()
 			all[pid] = p
 		}
@@ -56,22 +65,37 @@ func (s *sorter) killOthers(pids []int) (spared bool) {
 	if !settled && isUndecided(others, ticksSinceBoot()) {
 		return true
 	}
+	s.servers.follow(all, s.filters)
+	others = s.servers.spareLogReaders(others)
 	others = append(others, s.idleServers(all)...)
 	// No process may react to the death of another, as sort would to the end of its input.
+	signalAll(others, unix.SIGSTOP)
 	for _, p := range others {
-		_ = unix.Kill(p.pid, unix.SIGSTOP) // it may have exited since
+		s.killed[p.pid] = s.examine(p, all)
 	}
-	for _, p := range others {
-		if len(p.streams) > 0 && p.listens(false) {
-			p.logs = p.streams
-		}
-		_ = unix.Kill(p.pid, unix.SIGKILL)
-		s.killed[p.pid] = p
-	}
+	signalAll(others, unix.SIGKILL)
 	if settled {
 		s.noteFilters(all)
 	}
 	return len(others) < len(all)
+}
+
+func signalAll(processes []process, signal unix.Signal) {
+	for _, p := range processes {
+		_ = unix.Kill(p.pid, signal) // it may have exited since
+	}
+}
+
+// examine adds what judgeKilled needs to know of a process that is about to be killed.
+func (s *sorter) examine(p process, all map[int]process) process {
+	if len(p.streams) > 0 && p.isServer(all) {
+		p.logs = p.streams
+	}
+	if s.servers.has(p.pid) {
+		p.logs = slices.Concat(p.logs, s.servers.readersLogs)
+	}
+	p.readsLog = s.servers.roles[p.pid] == logReader
+	return p
 }
 
 // isUndecided reports whether some processes are active, but none has computed for long and for much of
@@ -97,13 +121,7 @@ func (s *sorter) sort(all map[int]process) (others []process) {
 			writers[pipe] = append(writers[pipe], p)
 		}
 	}
-	ordered := slices.SortedFunc(maps.Values(all), func(a, b process) int {
-		if a.olderThan(b) {
-			return -1
-		}
-		return 1
-	})
-	// A parent is older than its children, and in a pipeline a writer is older than its reader.
+	ordered := oldestFirst(all)
 	for _, p := range ordered {
 		fedByCommand := func(pipe string) bool {
 			return !slices.ContainsFunc(writers[pipe], func(w process) bool { return s.isSource(w, p, all) })
@@ -131,6 +149,16 @@ func (s *sorter) sort(all map[int]process) (others []process) {
 		return s.sort(all) // their parents and the readers of their output may be filters too
 	}
 	return others
+}
+
+// oldestFirst puts a parent before its children, and in a pipeline a writer before its reader.
+func oldestFirst(all map[int]process) []process {
+	return slices.SortedFunc(maps.Values(all), func(a, b process) int {
+		if a.olderThan(b) {
+			return -1
+		}
+		return 1
+	})
 }
 
 // awaitsFIFOReader reports whether a process only waits for filters, of which one reads a named pipe.

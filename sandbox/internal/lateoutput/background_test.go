@@ -148,7 +148,7 @@ func TestFilterThatMayBeAJobIsNamed(t *testing.T) {
 		s := newSorter(r)
 		s.sort(all)
 		s.noteFilters(all)
-		if warning := r.warnOfRanOn(s.ranOn); (warning != "") != c.warns {
+		if warning := r.warnOfRanOn(s.firstThatRanOn()); (warning != "") != c.warns {
 			t.Errorf("%s: %q", name, warning)
 		}
 	}

@@ -11,8 +11,12 @@
 // one of the others may have kept their input open.
 //
 // The command fails if a filter has to be killed. With Remains.FailIfBusy, it also fails if another
-// process is killed while it computes or has an output open. The standard output and error of a process
-// that listens on a TCP port are a server's log, and do not count.
+// process is killed while it computes or has an output open.
+//
+// A process that listens on a socket is a server, with its whole process tree. A server that computes
+// gets 10 seconds to fall idle, as a JVM needs after its last request. Its standard output and error are
+// its log, which does not count as an open output. A process that reads the log from a pipe gets 10
+// seconds to finish once the server has been killed.
 //
 // A shell that only waits for the reader of a named pipe is a filter too, and a sleep whose parent has
 // exited is none. A filter that listens on a socket is taken for a server, and killed like the others,
@@ -100,7 +104,11 @@ func (w *Watcher) Wait(ctx context.Context, r Remains) Outcome {
 	if !r.ToKill {
 		return w.awaitSparing(ctx, r)
 	}
-	sorter := newSorter(r)
+	return w.end(ctx, r, newSorter(r))
+}
+
+// end is Wait for processes that are to be killed.
+func (w *Watcher) end(ctx context.Context, r Remains, sorter *sorter) Outcome {
 	var expired string
 	if r.OnlyFilters {
 		expired = w.awaitHelper(ctx, r, sorter)
@@ -113,7 +121,7 @@ func (w *Watcher) Wait(ctx context.Context, r Remains) Outcome {
 	}
 	var computing *process
 	if r.FailIfBusy {
-		computing = sorter.findComputing(r.Processes)
+		computing = sorter.findWork(ctx, r.Processes)
 	}
 	limit := filterLimit
 	if r.BestEffort {
@@ -125,8 +133,11 @@ func (w *Watcher) Wait(ctx context.Context, r Remains) Outcome {
 			return Outcome{Message: describeKilledFilter(filter, limit), Failed: !r.BestEffort}
 		}
 	}
+	if sorter.servers.fellIdle {
+		expired = ""
+	}
 	outcome := r.judgeKilled(inOrderOfIDs(sorter.killed), computing)
-	outcome.Message = cmp.Or(outcome.Message, expired, unfinished, r.warnOfRanOn(sorter.ranOn))
+	outcome.Message = cmp.Or(outcome.Message, expired, unfinished, r.warnOfRanOn(sorter.firstThatRanOn()))
 	return outcome
 }
 
@@ -150,7 +161,9 @@ func (w *Watcher) awaitHelper(ctx context.Context, r Remains, s *sorter) (messag
 	mayPause := func(pids []int) bool { return len(pids) > 0 && time.Since(s.exitedAt) < idleAfter }
 	message = w.await(ctx, r, taskLimit, mayPause)
 	if wasIdle := time.Since(s.exitedAt) < settleTime+2*idleAfter; !wasIdle {
-		s.ranOn = &helper
+		living := r.Processes()
+		finished := slices.DeleteFunc(others, func(p process) bool { return slices.Contains(living, p.pid) || p.name == "sleep" })
+		s.ranOn = slices.Concat([]process{helper}, finished)
 	}
 	return message
 }

@@ -41,9 +41,12 @@ type process struct {
 	reads, writes []string // pipes: as its standard input, or with a name; and all that it can write to
 	files         []string // regular files that it has open for writing
 	streams       []string // those files that are its standard output or error
+	streamPipes   []string // the pipes that are its standard output or error
 	sockets       []string // their inode numbers
 
-	logs []string // its streams, if it was a server when it was killed
+	// These are set when it is killed.
+	logs     []string // the files that a server's log goes to, if it is part of that server
+	readsLog bool     // it has not finished with a server's log
 }
 
 func (p process) olderThan(other process) bool {
@@ -123,15 +126,19 @@ func (p *process) readDescriptors(commandStdin string) {
 			continue
 		}
 		writable := isWritable(p.pid, fd)
+		isStream := fd == "1" || fd == "2"
 		switch {
 		case kind == unix.S_IFREG && writable:
 			p.files = append(p.files, target)
-			if fd == "1" || fd == "2" {
+			if isStream {
 				p.streams = append(p.streams, target)
 			}
 		case kind == unix.S_IFREG:
 		case writable:
 			p.writes = append(p.writes, target)
+			if isStream {
+				p.streamPipes = append(p.streamPipes, target)
+			}
 		case fd == "0" || !anonymous: // other pipes are those of $(...) and <(...)
 			p.reads = append(p.reads, target)
 		}

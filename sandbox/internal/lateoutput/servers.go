@@ -1,15 +1,103 @@
 package lateoutput
 
 import (
-	"fmt"
-	"os"
 	"slices"
-	"strings"
 	"time"
 )
 
-// idleServerTicks is the most CPU time that an idle server uses within taskLimit.
-const idleServerTicks = 25
+const (
+	// idleServerTicks is the most CPU time that an idle server uses within taskLimit.
+	idleServerTicks = 25
+	// serverLimit is how long a server has to fall idle, and then the readers of its log to finish.
+	serverLimit = 10 * time.Second
+)
+
+// role is the part that a process has in a server.
+type role int
+
+const (
+	noRole    role = iota
+	listener       // it has the socket
+	relative       // it is in the process tree of a listener
+	logReader      // it reads a listener's log, as in "server | tee log &", or another reader's output
+)
+
+// servers are the processes that belong to a server, and are no filters.
+type servers struct {
+	limit       time.Duration
+	roles       map[int]role
+	logPipes    map[string]bool
+	readersLogs []string  // the files that are the standard output or error of a logReader
+	fellIdle    bool      // they were computing at first
+	killedAt    time.Time // or zero
+}
+
+func newServers() servers {
+	return servers{limit: serverLimit, roles: map[int]role{}, logPipes: map[string]bool{}}
+}
+
+func (s *servers) has(pid int) bool { return s.roles[pid] != noRole }
+
+// find reads the tables of sockets, which is too slow for every look.
+func (s *servers) find(all map[int]process, filters map[int]bool) {
+	for _, p := range all {
+		if filters[p.pid] || !p.isServer(all) {
+			continue
+		}
+		s.roles[p.pid] = listener
+		if root := rootOf(p, all); !s.has(root) {
+			s.roles[root] = relative
+		}
+		for _, pipe := range p.streamPipes {
+			s.logPipes[pipe] = true
+		}
+	}
+	s.follow(all, filters)
+}
+
+// follow adds the descendants of the known processes, and the readers of their logs.
+func (s *servers) follow(all map[int]process, filters map[int]bool) {
+	isLog := func(pipe string) bool { return s.logPipes[pipe] }
+	for _, p := range oldestFirst(all) {
+		switch {
+		case filters[p.pid] || s.roles[p.pid] == listener:
+		case s.roles[p.pid] == logReader || s.roles[p.parent] == logReader || slices.ContainsFunc(p.reads, isLog):
+			s.addLogReader(p)
+		case s.has(p.parent):
+			s.roles[p.pid] = relative
+		}
+	}
+}
+
+func (s *servers) addLogReader(p process) {
+	s.roles[p.pid] = logReader
+	for _, pipe := range p.streamPipes {
+		s.logPipes[pipe] = true
+	}
+	for _, file := range p.streams {
+		if !slices.Contains(s.readersLogs, file) {
+			s.readersLogs = append(s.readersLogs, file)
+		}
+	}
+}
+
+// spareLogReaders takes them out of the processes to kill, until their time is up. A reader that was
+// killed with its server would lose the end of the log, or all of it if it compresses.
+func (s *servers) spareLogReaders(toKill []process) []process {
+	if s.killedAt.IsZero() {
+		s.killedAt = time.Now()
+	}
+	if time.Since(s.killedAt) >= s.limit {
+		return toKill
+	}
+	return slices.DeleteFunc(toKill, func(p process) bool { return s.roles[p.pid] == logReader })
+}
+
+// isServer reports whether a process listens. A child's Unix socket does not count, because it
+// usually serves only its parent, as that of a Manager of Python's multiprocessing does.
+func (p process) isServer(all map[int]process) bool {
+	return p.hasSocket(tcpListeners) || rootOf(p, all) == p.pid && p.hasSocket(unixListeners)
+}
 
 // idleServers returns the filters that are servers with a pipe as their input, as in
 // "echo $password | server &", and their descendants. It looks once in every taskLimit.
@@ -34,7 +122,7 @@ func (s *sorter) idleServers(all map[int]process) (servers []process) {
 	taken := map[int]bool{}
 	for _, p := range inOrderOfIDs(all) {
 		root := rootOf(p, all)
-		if s.filters[p.pid] && !busyTrees[root] && (taken[p.parent] || p.listens(root == p.pid)) {
+		if s.filters[p.pid] && !busyTrees[root] && (taken[p.parent] || p.isServer(all)) {
 			taken[p.pid] = true
 			servers = append(servers, p)
 		}
@@ -54,7 +142,9 @@ func withoutServerLogs(killed []process) []process {
 	isLog := func(file string) bool { return slices.Contains(logs, file) }
 	killed = slices.Clone(killed)
 	for i, p := range killed {
-		killed[i].files = slices.DeleteFunc(slices.Clone(p.files), isLog)
+		if !p.readsLog {
+			killed[i].files = slices.DeleteFunc(slices.Clone(p.files), isLog)
+		}
 	}
 	return killed
 }
@@ -69,30 +159,4 @@ func rootOf(p process, all map[int]process) int {
 		p = parent
 	}
 	return p.pid
-}
-
-// listeners says how the tables of proc_net(5) mark a listening socket, and which column has its inode.
-var listeners = []struct {
-	table, mark             string
-	markColumn, inodeColumn int
-}{{"tcp", "0A", 3, 9}, {"tcp6", "0A", 3, 9}, {"unix", "00010000", 3, 6}}
-
-// listens needs readDescriptors.
-func (p process) listens(alsoUnix bool) bool {
-	if len(p.sockets) == 0 {
-		return false
-	}
-	for _, l := range listeners {
-		if l.table == "unix" && !alsoUnix {
-			continue
-		}
-		table, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", p.pid, l.table)) // it may have exited
-		for line := range strings.Lines(string(table)) {
-			row := strings.Fields(line)
-			if len(row) > l.inodeColumn && row[l.markColumn] == l.mark && slices.Contains(p.sockets, row[l.inodeColumn]) {
-				return true
-			}
-		}
-	}
-	return false
 }

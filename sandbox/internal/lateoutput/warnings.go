@@ -14,10 +14,20 @@ import (
 func (s *sorter) noteFilters(all map[int]process) {
 	for _, p := range inOrderOfIDs(all) {
 		mayBeJob := p.inShellJob && slices.ContainsFunc(p.reads, isAnonymousPipe)
-		if s.filters[p.pid] && mayBeJob && s.ranOn == nil {
-			s.ranOn = &p
+		if s.filters[p.pid] && mayBeJob && s.firstThatRanOn() == nil {
+			s.ranOn = append(s.ranOn, p)
 		}
 	}
+}
+
+// firstThatRanOn skips a server that has only fallen idle, and was then killed. It may return nil.
+func (s *sorter) firstThatRanOn() *process {
+	for _, p := range s.ranOn {
+		if !s.servers.has(p.pid) || !s.wasKilled(p.pid) {
+			return &p
+		}
+	}
+	return nil
 }
 
 // livingFilter returns the first of them, or nil.
