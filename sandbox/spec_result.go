@@ -142,7 +142,7 @@ type Ending struct {
 	// Outputs are absolute paths or patterns. The result says if a killed process
 	// was writing at or below one.
 	Outputs []string `cbor:"2,keyasint,omitempty"`
-	// FailIfBusy fails the command if a killed process was computing, or had one of Outputs open.
+	// FailIfBusy fails the command if a killed process was computing, or was writing or fetching one of Outputs.
 	FailIfBusy bool `cbor:"3,keyasint,omitempty"`
 	// BestEffort gives the filters only 5 seconds, and does not fail the command for them.
 	BestEffort bool `cbor:"4,keyasint,omitempty"`

@@ -95,6 +95,9 @@ func (s *sorter) examine(p process, all map[int]process) process {
 		p.logs = slices.Concat(p.logs, s.servers.readersLogs)
 	}
 	p.readsLog = s.servers.roles[p.pid] == logReader
+	if s.remains.FailIfBusy && !s.servers.has(p.pid) && !s.filters[p.pid] {
+		p.awaited = s.remains.awaitedOutput(p, all)
+	}
 	return p
 }
 

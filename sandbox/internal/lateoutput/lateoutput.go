@@ -11,7 +11,7 @@
 // one of the others may have kept their input open.
 //
 // The command fails if a filter has to be killed. With Remains.FailIfBusy, it also fails if another
-// process is killed while it computes or has an output open.
+// process is killed while it computes, has an output open, or has a TCP connection and names an output.
 //
 // A process that listens on a socket is a server, with its whole process tree. A server that computes
 // gets 10 seconds to fall idle, as a JVM needs after its last request. Its standard output and error are

@@ -46,6 +46,7 @@ type process struct {
 
 	// These are set when it is killed.
 	logs     []string // the files that a server's log goes to, if it is part of that server
+	awaited  string   // an output that one of its TCP connections is for
 	readsLog bool     // it has not finished with a server's log
 }
 

@@ -16,6 +16,8 @@ type socketKind struct {
 var (
 	tcpListeners  = socketKind{[]string{"tcp", "tcp6"}, []string{"0A"}, 3, 9}
 	unixListeners = socketKind{[]string{"unix"}, []string{"00010000"}, 3, 6}
+	// tcpConnections are open, being opened, or closed only for sending.
+	tcpConnections = socketKind{[]string{"tcp", "tcp6"}, []string{"01", "02", "04", "05"}, 3, 9}
 )
 
 // hasSocket needs readDescriptors.

@@ -54,6 +54,7 @@ func (r Remains) judgeKilled(killed []process, computing *process) Outcome {
 	killed = withoutServerLogs(killed)
 	// The last sleep of a loop that was killed has only inherited its files.
 	writer := slices.IndexFunc(killed, func(p process) bool { return r.outputOf(p) != "" && p.name != "sleep" })
+	download := slices.IndexFunc(killed, func(p process) bool { return p.awaited != "" })
 	busy := slices.IndexFunc(killed, func(p process) bool { return p.active })
 	unwatched := !r.FailIfBusy && r.OnlyFilters // otherwise they were watched or awaited until they were idle
 	if unwatched && busy >= 0 {
@@ -64,6 +65,8 @@ func (r Remains) judgeKilled(killed []process, computing *process) Outcome {
 	switch {
 	case writer >= 0:
 		message = fmt.Sprintf(format, killed[writer].name, fmt.Sprintf("had the output %.200q open", r.outputOf(killed[writer])))
+	case download >= 0:
+		message = fmt.Sprintf(format, killed[download].name, fmt.Sprintf("waited on a TCP connection for the output %.200q", killed[download].awaited))
 	case computing != nil:
 		message = fmt.Sprintf(format, computing.name, "was computing")
 	default:
