@@ -80,10 +80,10 @@ func TestOnlyFiltersOutliveTheCommand(t *testing.T) {
 	idle := idleSandbox(t, r, Limits{})
 	const ready = "until [ -s /tmp/answer ]; do sleep 0.01; done"
 	const helper = " TERM; sleep 100 & echo >/tmp/answer; wait) & " + ready + "; kill $!"
-	for name, c := range map[string]struct{ script, stdout, failure string }{
+	for name, c := range map[string]struct{ script, stdout, failure, named string }{
 		"a filter":              {script: "exec > >(sleep 0.4; sort | cat); echo one", stdout: "one\n"},
 		"a filter on a FIFO":    {script: "mkfifo /tmp/fifo; (exec 3</tmp/fifo; sleep 0.4; cat <&3) & echo one >/tmp/fifo", stdout: "one\n"},
-		"a filter and a server": {script: "exec > >(sort); (echo >/tmp/answer; exec sleep 100) & " + ready + "; echo one", stdout: "one\n"},
+		"a filter and a server": {script: "exec > >(sort); (echo >/tmp/answer; exec sleep 100) & " + ready + "; echo one", stdout: "one\n", named: "were killed"},
 		"a late writer":         {script: "(echo >/tmp/answer; while kill -0 $$; do sleep 0.15; done; sleep 0.15; echo late) 2>/dev/null & " + ready},
 		"a background pipeline": {script: "(echo partial; sleep 100) | (read x; echo >/tmp/answer; cat; echo late) & " + ready},
 		"a helper that stops":   {script: "(trap 'sleep 0.05; echo last'" + helper, stdout: "last\n"},
@@ -101,7 +101,8 @@ func TestOnlyFiltersOutliveTheCommand(t *testing.T) {
 		ending := Ending{OnlyFilters: true, FailIfBusy: true, Outputs: []string{"/tmp/answer"}, Exited: func() { exits.Add(1) }}
 		check := func(as string, res Result, stdout string) {
 			fails := c.failure != ""
-			explained := strings.Contains(res.Message, c.failure) && strings.Contains(res.Message, "killed") == fails
+			explained := strings.Contains(res.Message, c.failure) && strings.Contains(res.Message, "was killed") == fails
+			explained = explained && strings.Contains(res.Message, c.named)
 			if stdout != c.stdout || res.failed() != fails || !explained || exits.Swap(0) != 1 {
 				t.Errorf("%s, as a %s: %q, %+v", name, as, stdout, res)
 			}

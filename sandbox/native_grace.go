@@ -54,7 +54,7 @@ func (s *Sandbox) awaitLateOutput() lateoutput.Outcome {
 	linux.CloseFiles(s.inputs[:])
 	processes := func() []int {
 		pids, _ := s.group.PIDs() // then only their output shows that they are busy
-		return withoutExecs(pids, linux.PIDOf(s.pidfd))
+		return linux.WithoutExecs(pids, linux.PIDOf(s.pidfd))
 	}
 	remains := lateoutput.Remains{Pipes: s.outputs[:], Processes: processes, ToKill: true}
 	return s.late.Wait(context.Background(), s.ending.Apply(remains))
@@ -64,20 +64,6 @@ func (s *Sandbox) endLateWait() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.awaitsLate = false
-}
-
-// withoutExecs leaves out the init, and the commands of Exec with all that they have started.
-// Their supervisors are in the init's session, which the task's own command has left.
-func withoutExecs(pids []int, init int) []int {
-	session := linux.StatusNumber(linux.ReadText(fmt.Sprintf("/proc/%d/status", init)), "NSsid")
-	children := map[int][]int{}
-	for _, pid := range pids {
-		status := linux.ReadText(fmt.Sprintf("/proc/%d/status", pid))
-		if parent := linux.StatusNumber(status, "PPid"); linux.StatusNumber(status, "NSsid") != session {
-			children[parent] = append(children[parent], pid)
-		}
-	}
-	return linux.DescendantsOf(init, children, len(pids))
 }
 
 // endRemaining ends the processes that outlived the command. After Stop they have

@@ -109,6 +109,9 @@ func (r *Result) blame(reason EndReason, message string) {
 // DiscardedOutput is part of the Result.Message of a command whose output was cut short.
 var DiscardedOutput = lateoutput.Discarded
 
+// OnlyNamesKilled reports whether a Result.Message says no more than which idle processes were killed.
+func OnlyNamesKilled(message string) bool { return lateoutput.OnlyNamesKilled(message) }
+
 // ResultOf describes a command that has ended with a status.
 func ResultOf(status unix.WaitStatus) Result {
 	if status.Exited() {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -228,5 +229,39 @@ func TestProcessThatTheExitHasWokenGetsAMoment(t *testing.T) {
 		if got := (Remains{OnlyFilters: true}).judgeKilled([]process{c.left}, nil); got.Message == "" {
 			t.Errorf("%s is not named, although it still ran at its kill", name)
 		}
+	}
+}
+
+func TestKilledProcessesAreNamed(t *testing.T) {
+	var many []process
+	for i := range 100 {
+		many = append(many, process{name: "worker-" + strconv.Itoa(100+i)})
+	}
+	watchdog := []process{{name: "bash"}, {name: "sleep"}, {name: "sleep"}, {name: "cat", zombie: true}}
+	for name, c := range map[string]struct {
+		killed        []process
+		matter        bool
+		before, names string
+	}{
+		"a watchdog":          {watchdog, true, "", killedNote + `"bash", "sleep" (2)`},
+		"after a warning":     {watchdog, true, "first", "first; " + killedNote + `"bash", "sleep" (2)`},
+		"too many":            {many, true, "", `"worker-111" and 88 more`},
+		"they do not matter":  {watchdog, false, "", ""},
+		"they had all exited": {watchdog[3:], true, "", ""},
+	} {
+		got := Remains{FailIfBusy: c.matter}.nameKilled(Outcome{Message: c.before}, c.killed)
+		named := c.names != ""
+		if got.Failed || !strings.HasSuffix(got.Message, c.names) || (got.Message != "") != named || OnlyNamesKilled(got.Message) != (named && c.before == "") {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestSubshellThatSleepsIsNamedButNoError(t *testing.T) {
+	l := leave(t, listen(t, "tcp"), "exec 3<&-; (: >ready; sleep 1000; echo >out/late) &", "ready")
+	l.awaitAsleep(t, 2)
+	got := l.end(t, time.Hour, func() {})
+	if got.Failed || !OnlyNamesKilled(got.Message) || !strings.Contains(got.Message, `"bash"`) || !strings.Contains(got.Message, `"sleep"`) {
+		t.Errorf("%+v", got)
 	}
 }

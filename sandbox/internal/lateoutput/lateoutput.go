@@ -12,6 +12,7 @@
 //
 // The command fails if a filter has to be killed. With Remains.FailIfBusy, it also fails if another
 // process is killed while it computes, has an output open, or has a TCP connection and names an output.
+// A subshell that sleeps before it writes looks like a watchdog, so the message then names all that were killed.
 //
 // A process that listens on a socket is a server, with its whole process tree. A server that computes
 // gets 10 seconds to fall idle, as a JVM needs after its last request. Its standard output and error are
@@ -130,15 +131,20 @@ func (w *Watcher) end(ctx context.Context, r Remains, sorter *sorter) Outcome {
 	unfinished := w.await(ctx, r, limit, sorter.killOthers)
 	if unfinished != "" {
 		if filter := sorter.livingFilter(r.Processes()); filter != nil {
-			return Outcome{Message: describeKilledFilter(filter, limit), Failed: !r.BestEffort}
+			outcome := Outcome{Message: describeKilledFilter(filter, limit), Failed: !r.BestEffort}
+			return r.nameKilled(outcome, inOrderOfIDs(sorter.killed))
 		}
 	}
 	if sorter.servers.fellIdle {
 		expired = ""
 	}
-	outcome := r.judgeKilled(inOrderOfIDs(sorter.killed), computing)
+	killed := inOrderOfIDs(sorter.killed)
+	outcome := r.judgeKilled(killed, computing)
+	if outcome.Failed && len(killed) == 1 {
+		return outcome // it has the name
+	}
 	outcome.Message = cmp.Or(outcome.Message, expired, unfinished, r.warnOfRanOn(sorter.firstThatRanOn()))
-	return outcome
+	return r.nameKilled(outcome, killed)
 }
 
 // awaitAll kills no process.

@@ -33,6 +33,7 @@ type process struct {
 	childTicks  int  // those of its children that have exited
 	startedAt   int  // in ticks
 	threaded    bool
+	zombie      bool
 	inShellJob  bool // it or an ancestor was started with &
 	mayBeFork   bool // it has not called exec, or the kernel does not say
 	handlesStop bool // it catches one of stopSignals, or the kernel does not say
@@ -83,6 +84,7 @@ func readStat(pid int, file string) (process, bool) {
 		mayBeFork:  number(flags) == 0 || number(flags)&forkNoExec != 0,
 		childTicks: number(cutime) + number(cstime), threaded: number(threads) > 1,
 		inShellJob:  number(sigignore)&shellJobSignals == shellJobSignals,
+		zombie:      fields[state] == "Z" && number(threads) <= 1,
 		handlesStop: handlesStop && fields[state] != "Z",
 	}, true
 }

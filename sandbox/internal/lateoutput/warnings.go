@@ -78,6 +78,51 @@ func (r Remains) judgeKilled(killed []process, computing *process) Outcome {
 	return Outcome{Message: message + " if its work matters"}
 }
 
+const (
+	killedNote = "these background processes were killed when the command exited: "
+	// maxNamesBytes leaves most of a result's message to its other notes.
+	maxNamesBytes = 160
+)
+
+// nameKilled adds the names of the killed processes, unless the task has no outputs or says that they do not matter.
+func (r Remains) nameKilled(outcome Outcome, killed []process) Outcome {
+	var names []string
+	counts := map[string]int{}
+	for _, p := range killed {
+		if p.zombie {
+			continue
+		}
+		if counts[p.name] == 0 {
+			names = append(names, p.name)
+		}
+		counts[p.name]++
+	}
+	if !r.FailIfBusy || len(names) == 0 {
+		return outcome
+	}
+	list, unnamed := "", 0
+	for _, name := range names {
+		switch {
+		case len(list) >= maxNamesBytes:
+			unnamed += counts[name]
+		case counts[name] > 1:
+			list += fmt.Sprintf(", %q (%d)", name, counts[name])
+		default:
+			list += fmt.Sprintf(", %q", name)
+		}
+	}
+	if unnamed > 0 {
+		list += fmt.Sprintf(" and %d more", unnamed)
+	}
+	outcome.Message = strings.TrimPrefix(outcome.Message+"; ", "; ") + killedNote + strings.TrimPrefix(list, ", ")
+	return outcome
+}
+
+// OnlyNamesKilled reports whether a message is the list of killed processes, without another note.
+func OnlyNamesKilled(message string) bool {
+	return strings.HasPrefix(message, killedNote) && !strings.Contains(message, "; ")
+}
+
 // warnOfRanOn names a process that got time without the task asking for that, or returns "".
 func (r Remains) warnOfRanOn(p *process) string {
 	if p == nil || len(r.Outputs) == 0 || !r.OnlyFilters {

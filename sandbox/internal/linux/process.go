@@ -63,6 +63,20 @@ func DescendantsOf(pid int, children map[int][]int, limit int) []int {
 	return found
 }
 
+// WithoutExecs leaves out a sandbox's init, and the commands of Exec with all that they have started.
+// Their supervisors are in the init's session, which the task's own command has left.
+func WithoutExecs(pids []int, init int) []int {
+	session := StatusNumber(ReadText(fmt.Sprintf("/proc/%d/status", init)), "NSsid")
+	children := map[int][]int{}
+	for _, pid := range pids {
+		status := ReadText(fmt.Sprintf("/proc/%d/status", pid))
+		if parent := StatusNumber(status, "PPid"); StatusNumber(status, "NSsid") != session {
+			children[parent] = append(children[parent], pid)
+		}
+	}
+	return DescendantsOf(init, children, len(pids))
+}
+
 // NamespacePIDs returns the IDs of a process, from the outermost pid namespace inwards.
 func NamespacePIDs(pid int) [][]byte {
 	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // one that is gone has none

@@ -57,7 +57,8 @@ func (t *turn) run(ctx context.Context, command sandbox.Command, out sandbox.Str
 	weaker, notEnforced := t.Instance.(sandbox.Meter).Caveats()
 	res := sessions.RunAlone(t.Instance, command, out.Stdout, out.Stderr)
 	// The sandbox remembers a limit, so the next task would be blamed too.
-	atLimit := res.Message != "" || t.Instance.(sandbox.LimitWatcher).ReachedLimit()
+	mayNameLimit := res.Message != "" && !sandbox.OnlyNamesKilled(res.Message)
+	atLimit := mayNameLimit || t.Instance.(sandbox.LimitWatcher).ReachedLimit()
 
 	t.mu.Lock()
 	interrupted := t.interrupted
