@@ -46,7 +46,6 @@ type Reader struct {
 
 // Progress is what a Reader needs of *consensus.Group.
 type Progress interface {
-	AppliedIndex() uint64
 	WaitApplied(ctx context.Context, index uint64) error
 }
 
@@ -206,21 +205,21 @@ func (l *Reader) openOutput(ctx context.Context, node string, q api.OutputReques
 	if q.Files {
 		return l.openFiles(ctx, node, q)
 	}
+	// The state is read before the disk: an attempt that had ended by then has all its output there.
+	ran := l.runsOn(node, q)
 	r, err := l.storedOutput(ctx, node, q)
 	// The state knows of an attempt before its worker has made a place for
 	// its output.
-	for errors.Is(err, outputs.ErrNotFound) && q.Follow && l.runsOn(node, q) {
+	for errors.Is(err, outputs.ErrNotFound) && q.Follow && ran {
 		select {
 		case <-time.After(outputPoll):
 		case <-ctx.Done():
 			return nil, api.OutputInfo{}, ctx.Err()
 		}
+		ran = l.runsOn(node, q)
 		r, err = l.storedOutput(ctx, node, q)
 	}
 	info := l.ownOutputInfo(q)
-	if errors.Is(err, outputs.ErrNotFound) && info.Total > 0 {
-		r, err = l.storedOutput(ctx, node, q) // it may have run and ended since the last read
-	}
 	switch {
 	case err == nil:
 		_, info.CutShort = r.(cutShortOutput)
@@ -228,7 +227,9 @@ func (l *Reader) openOutput(ctx context.Context, node string, q api.OutputReques
 			info.Total = growing.size
 		}
 		return r, info, nil
-	case errors.Is(err, outputs.ErrNotFound) && info.Total == 0 && (info.Ended || l.runsOn(node, q) || l.endedSilently(q)):
+	case errors.Is(err, outputs.ErrNotFound) && ran:
+		return io.NopCloser(eof{}), api.OutputInfo{Attempt: q.Attempt}, nil // it had not begun
+	case errors.Is(err, outputs.ErrNotFound) && info.Total == 0 && (info.Ended || l.endedSilently(q)):
 		return io.NopCloser(eof{}), info, nil // it wrote nothing, so that there is no file
 	case errors.Is(err, outputs.ErrNotFound):
 		err = fmt.Errorf("%w: %w", api.ErrNotFound, err)
@@ -280,7 +281,8 @@ func (l *Reader) remoteOutput(ctx context.Context, node string, q api.OutputRequ
 	}
 	conn, err := l.Bulk.SharedStream(ctx, l.outputClaim(q), node, method, outputRequest{
 		Task: uint64(q.Task), Attempt: q.Attempt, Stderr: q.Stderr, Offset: q.Offset, Follow: q.Follow,
-		Index: l.Progress.AppliedIndex(),
+		// Raft counts an entry as applied only after the state has woken those who wait for it.
+		Index: l.State.Index(),
 	})
 	var head outputHead
 	if err == nil {

@@ -1,18 +1,98 @@
 package logs
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"sync"
 	"testing"
+
+	"github.com/hashicorp/go-hclog"
 
 	"holdfast/client/blob"
 	"holdfast/fsm"
 	"holdfast/node/internal/api"
 	"holdfast/node/internal/framework/worker/outputs"
+	"holdfast/node/internal/lib/rpc"
 	"holdfast/node/internal/lib/share"
 	"holdfast/transport"
 )
+
+func apply(t *testing.T, state *fsm.State, kind fsm.CommandType, body any) {
+	t.Helper()
+	command, err := fsm.NewCommand(kind, fsm.RequestID{}, "test", body)
+	if err != nil {
+		t.Error(err)
+		return
+	}
+	index := state.Index() + 1
+	applied, err := state.Apply(index, fsm.EncodeBatch(int64(index), [][]byte{command}))
+	if err != nil || applied.Results[0].Code != fsm.OK {
+		t.Errorf("%s: %+v, %v", kind, applied.Results, err)
+	}
+}
+
+// lagging is the Raft group of a server that gets the next entry only when somebody waits for it.
+type lagging struct {
+	state *fsm.State
+	next  func()
+}
+
+func (g lagging) WaitApplied(_ context.Context, index uint64) error {
+	if g.state.Index() < index {
+		g.next()
+	}
+	return nil
+}
+
+// A follower of a task that waits, as for a preemption, asks its node at the very moment of its assignment.
+func TestNodeOfAnAttemptFirstLearnsOfItsAssignment(t *testing.T) {
+	shape := fsm.Shape{CPUMillis: 1}
+	spec, err := fsm.Marshal(fsm.Spec{Command: []string{"true"}, Shape: shape})
+	if err != nil {
+		t.Fatal(err)
+	}
+	newReader := func(node string) *Reader {
+		store, err := outputs.Open(outputs.Config{Dir: t.TempDir()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		state := fsm.New(fsm.Limits{})
+		apply(t, state, fsm.CmdInitCluster, fsm.InitCluster{ClusterID: "c", CACert: []byte{1}, CAKey: []byte{1}, First: "n"})
+		apply(t, state, fsm.CmdRegisterNode, fsm.RegisterNode{Node: fsm.Node{ID: "n", Addr: "a:1", CPUMillis: 2, Incarnation: 1}})
+		apply(t, state, fsm.CmdSubmit, fsm.Submit{Tasks: []fsm.Submission{{Shape: shape, Spec: spec}}})
+		return &Reader{Disk: Disk{Node: node, Outputs: store}, State: state, Log: hclog.NewNullLogger()}
+	}
+	assign := func(l *Reader) {
+		apply(t, l.State, fsm.CmdAssign, fsm.Assign{Assignments: []fsm.Assignment{{Task: 1, Attempt: 1, Node: "n"}}})
+	}
+	asker, holder := newReader("other"), newReader("n")
+	holder.Progress = lagging{holder.State, func() { assign(holder) }}
+	methods := rpc.NewServer(holder.Log)
+	holder.Serve(methods)
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	asker.Bulk = &rpc.Client{Open: func(context.Context, string) (net.Conn, error) {
+		ours, theirs := net.Pipe()
+		serving.Go(func() { methods.ServeStream(t.Context(), "other", theirs) })
+		return ours, nil
+	}}
+
+	assign(asker)
+	r, info, err := asker.remoteOutput(t.Context(), "n", api.OutputRequest{Task: 1, Attempt: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	if info.Ended {
+		t.Errorf("%+v", info)
+	}
+	if _, _, err := asker.remoteOutput(t.Context(), "n", api.OutputRequest{Task: 2, Attempt: 1}); !errors.Is(err, api.ErrNotFound) {
+		t.Errorf("an attempt that was never assigned: %v", err)
+	}
+}
 
 // A task's result is that of its last attempt that ended. One that was cancelled while
 // it ran has none, and is not described by the one before.
@@ -22,19 +102,7 @@ func TestOutputOfACancelledAttempt(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := &Reader{Disk: Disk{Node: "n", Outputs: store}, State: fsm.New(fsm.Limits{})}
-	index := uint64(0)
-	do := func(kind fsm.CommandType, body any) {
-		t.Helper()
-		command, err := fsm.NewCommand(kind, fsm.RequestID{}, "test", body)
-		if err != nil {
-			t.Fatal(err)
-		}
-		index++
-		applied, err := l.State.Apply(index, fsm.EncodeBatch(int64(index), [][]byte{command}))
-		if err != nil || applied.Results[0].Code != fsm.OK {
-			t.Fatalf("%s: %+v, %v", kind, applied.Results, err)
-		}
-	}
+	do := func(kind fsm.CommandType, body any) { apply(t, l.State, kind, body) }
 	shape := fsm.Shape{CPUMillis: 1, RetryLimit: 1}
 	spec, err := fsm.Marshal(fsm.Spec{Command: []string{"true"}, Shape: shape})
 	if err != nil {
