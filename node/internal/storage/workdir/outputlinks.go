@@ -31,6 +31,7 @@ type linkJudge struct {
 	spec    *fsm.Spec
 	outputs []string
 	began   time.Time       // before the inputs were placed
+	placed  time.Time       // after they were placed
 	written map[string]bool // by directory; many links may lead to one
 }
 
@@ -42,7 +43,7 @@ func (j *linkJudge) loss(skipped error) error {
 	}
 	target, isLink := destination(j.root, entry.Name)
 	isEmptyOutput := slices.Contains(j.outputs, entry.Name) && !withinAny(target, programDirs)
-	if isLink && (isEmptyOutput || j.endsWithTask(entry.Name, target)) {
+	if isLink && (isEmptyOutput || j.leadsToData(entry.Name, target)) {
 		return safetar.Refuse(entry.Name, "a link to %.100q, which is not among them: put a copy in its place, as with cp -L, or remove it", target)
 	}
 	return nil
@@ -71,15 +72,17 @@ func destination(root *os.Root, name string) (_ string, isLink bool) {
 	return path.Join("/", dir, target), true
 }
 
-// endsWithTask reports whether a link's target may be data of which no copy outlasts the attempt.
-func (j *linkJudge) endsWithTask(name, target string) bool {
+// leadsToData reports whether a link's target may be data that the reader of the outputs would lack.
+func (j *linkJudge) leadsToData(name, target string) bool {
 	spec := j.spec
 	inMount := slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool { return blob.Within(target, cmp.Or(m.Target, m.Source)) })
 	inVolume := slices.ContainsFunc(spec.Shape.Volumes, func(v fsm.VolumeMount) bool { return blob.Within(target, v.Target) })
 	isInterpreter := path.Base(path.Dir(name)) == "bin" && strings.HasPrefix(path.Base(name), "python") // of a virtual environment
 	switch {
-	case inMount || inVolume || isInterpreter || blob.Within(path.Join(Path, name), target):
+	case isInterpreter || blob.Within(path.Join(Path, name), target):
 		return false
+	case inMount || inVolume:
+		return !isProgram(target) && !j.cameWithInputs(name)
 	case blob.Within(target, Path): // a link to a file there is stored as that file
 		inWork := strings.TrimPrefix(target, Path+"/")
 		isInput := slices.ContainsFunc(spec.Inputs, func(in fsm.Input) bool { return path.Clean(in.Name) != "." && blob.Within(inWork, in.Name) })
@@ -87,7 +90,20 @@ func (j *linkJudge) endsWithTask(name, target string) bool {
 	case withinAny(target, temporaryDirs) || spec.Scratch != nil && blob.Within(target, spec.Scratch.Target):
 		return true
 	}
-	return spec.Writable && !withinAny(target, systemDirs) && path.Base(path.Dir(target)) != "bin"
+	return spec.Writable && !withinAny(target, systemDirs) && !isProgram(target)
+}
+
+// isProgram goes by the path, because the sandbox has ended and its mounts are gone.
+func isProgram(target string) bool {
+	dir := path.Base(path.Dir(target))
+	return dir == "bin" || dir == "sbin" || withinAny(target, programDirs)
+}
+
+// cameWithInputs reports whether a link is still the one that the task was given.
+func (j *linkJudge) cameWithInputs(name string) bool {
+	isInput := slices.ContainsFunc(j.spec.Inputs, func(in fsm.Input) bool { return path.Clean(in.Name) == "." || blob.Within(name, in.Name) })
+	info, err := j.root.Lstat(name)
+	return isInput && err == nil && !info.ModTime().After(j.placed)
 }
 
 // maxJudgedEntries bounds the search in one directory, and maxJudgedDirs their number. Beyond them, files count as new.

@@ -55,7 +55,7 @@ func storeOutputs(ctx context.Context, a *attempt.Attempt, dir *os.Root, maxByte
 	}
 	removeKeyTable(dir, a.Spec)
 	files, missing := findOutputs(dir, a.Spec, maxBytes)
-	files.links.began = began
+	files.links.began, files.links.placed = began, prepared
 	files.credentials = credentials.orNil()
 	mustBeComplete := succeeded(exit) && !preempted
 	for _, output := range missing {
