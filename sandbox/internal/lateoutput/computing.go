@@ -22,8 +22,8 @@ const (
 	watchLimit = 2 * time.Second
 )
 
-// Work that listens, as torchrun does, pauses for its data and its peers. So a server that has been
-// found computing is idle only once it has slept for most of serverPause, and used at most serverPauseTicks.
+// Work that listens, as torchrun does, pauses for its data and its peers. So a server that computes, or has
+// for much of its life, is idle only once it has slept for most of serverPause, and used at most serverPauseTicks.
 const (
 	serverPause      = time.Second
 	serverPauseTicks = 10
@@ -40,9 +40,22 @@ func (s *sorter) findWork(ctx context.Context, pids func() []int) *process {
 	}
 	computing = s.findComputing(pids, true)
 	if computing == nil {
+		computing = findPausedWork(s.watched(s.read(pids()), true), ticksSinceBoot())
+	}
+	if computing == nil {
 		return nil
 	}
 	return s.awaitIdleServers(ctx, pids, computing)
+}
+
+// findPausedWork returns a process that may be idle only for a moment, or nil.
+func findPausedWork(jobs []process, nowTicks int) *process {
+	for _, p := range jobs {
+		if p.hasComputedMuch(nowTicks) {
+			return &p
+		}
+	}
+	return nil
 }
 
 // findComputing returns a process that computes, or nil. It watches either the servers, or the other jobs.

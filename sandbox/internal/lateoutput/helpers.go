@@ -49,7 +49,11 @@ func findHelper(others []process, nowTicks int) (helper process, found bool) {
 }
 
 func (p process) hasBeenComputing(nowTicks int) bool {
-	return p.active && p.ticks >= computingTicks && p.ticks*computingShare >= nowTicks-p.startedAt
+	return p.active && p.hasComputedMuch(nowTicks)
+}
+
+func (p process) hasComputedMuch(nowTicks int) bool {
+	return p.ticks >= computingTicks && p.ticks*computingShare >= nowTicks-p.startedAt
 }
 
 func ticksSinceBoot() int {

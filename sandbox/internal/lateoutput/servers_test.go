@@ -104,6 +104,21 @@ func TestWorkFailsItsCommandDespiteAListener(t *testing.T) {
 	}
 }
 
+func TestServerThatHasComputedMuchMustProveIdle(t *testing.T) {
+	for name, c := range map[string]struct {
+		jobs    []process
+		watched bool
+	}{
+		"a worker that waits for its data": {[]process{{ticks: 50}, {ticks: 600, startedAt: 100}}, true},
+		"a server that mostly waited":      {[]process{{ticks: 100}}, false},
+		"one that has just started":        {[]process{{ticks: 5, startedAt: 990}}, false},
+	} {
+		if got := findPausedWork(c.jobs, 1000); (got != nil) != c.watched {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
 func TestWhenAServerHasFallenIdle(t *testing.T) {
 	for name, c := range map[string]struct {
 		spell      quietSpell

@@ -381,6 +381,7 @@ func (w *Worker) run(ctx context.Context, a *attempt) {
 		w.deliver(ctx, a, &exit)
 	}
 	exit = w.blameNode(ctx, a, Ending{Spec: a.spec, Exit: exit, Started: err == nil, OutputDropped: kept.Problem != ""})
+	exit = judgeLog(exit, a.spec, kept)
 	failed := exit.Reason != fsm.EndExit || exit.Code != 0
 	if failed && (a.batch != nil || a.hasStep()) && exit.Deliver == nil {
 		w.awaitDeliveries(ctx, a)

@@ -191,7 +191,7 @@ type Outputs interface {
 
 // Output takes one attempt's output. Its writers never fail and never block
 // for long: what cannot be kept is dropped and counted as truncated, because a
-// full disk must not change what a task does.
+// full disk must not change what a command does. judgeLog then withholds its success.
 type Output interface {
 	Stdout() io.Writer
 	Stderr() io.Writer
@@ -218,4 +218,6 @@ type OutputSummary struct {
 	Truncated                bool
 	StdoutWhole              bool   // with Truncated: only stderr was cut
 	Problem                  string // why, if the node and not the spec's limit truncated it
+	// The rest of the log was dropped, because the disk did not take it, or because other logs had the space for it.
+	DiskFailed, CrowdedOut bool
 }

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"holdfast/fsm"
@@ -39,6 +40,25 @@ func (a *attempt) resultOf(exit Exit, wall, setup time.Duration) fsm.AttemptResu
 	}
 	a.explainSuspension(&result)
 	return result
+}
+
+// judgeLog withholds the success of a command whose log its node has stopped keeping, unless the task accepts
+// a cut. After a fault of the disk the task runs again, as after any other of its node. If the logs of running
+// tasks have used up their space, that would only happen again, and a tenant must not make a node look faulty.
+func judgeLog(exit Exit, spec *fsm.Spec, kept OutputSummary) Exit {
+	succeeded := exit.Reason == fsm.EndExit && exit.Code == 0
+	logMayBeResult := spec.Workspace == "" && !exit.Dismissed && spec.OnOutputLimit != fsm.OutputTruncate
+	if !succeeded || !logMayBeResult || !kept.DiskFailed && !kept.CrowdedOut {
+		return exit
+	}
+	const note = "the command exited with 0, but its node could not keep its log; to accept that, add --on-output-limit truncate (on_output_limit)"
+	exit.Message = strings.TrimSuffix(note+"; "+exit.Message, "; ")
+	if kept.DiskFailed {
+		exit.Reason = fsm.EndLost
+	} else {
+		exit.Code = fsm.ExitUnpublished
+	}
+	return exit
 }
 
 // addOutput completes a result with what was kept of its logs.

@@ -225,8 +225,9 @@ func (w *Worker) spool(ctx context.Context, a *attempt, u *upload) (*Stored, err
 		}
 		stored.Parts = append(stored.Parts, part.Kind)
 	}
-	amend(&result, exit)
-	addOutput(&result, a.output.Finish())
+	kept := a.output.Finish()
+	amend(&result, judgeLog(exit, a.spec, kept))
+	addOutput(&result, kept)
 	result.Message = clip(result.Message)
 	stored.Report = fsm.AttemptReport{Task: a.key.Task, Attempt: a.key.Attempt, Result: result}
 	return stored, nil

@@ -1,6 +1,7 @@
 package featuretest
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"strings"
@@ -100,6 +101,43 @@ func TestWorkerWithASmallDisk(t *testing.T) {
 	secretOK(t, admin.RemoveNode(ctx, worker.ID()))
 	if log, err := blobRead(admin.Output(ctx, last.ID, client.OutputOptions{})); err != nil || int64(len(log)) != last.Result.StdoutBytes {
 		t.Errorf("%d bytes are left of the removed worker's last log: %v", len(log), err)
+	}
+}
+
+func TestTaskRunsAgainIfAFullDiskHasCutItsLog(t *testing.T) {
+	suite.Mark(t, suite.Cluster)
+	t.Parallel()
+	if os.Geteuid() != 0 && os.Getenv("CI") != "true" {
+		t.Skip("mounting a small disk needs root")
+	}
+	server := nodetest.Start(t, 1)[0]
+	worker := nodetest.StartWorker(t, server, onOwnDisk(t))
+	ctx, c := t.Context(), server.Admin
+	// seq writes more than the pipe and the node's buffers hold, so the disk has refused some once it has exited.
+	const script = `echo first; step() { until [ -e /tmp/$1 ] || [ $HOLDFAST_ATTEMPT != 1 ]; do sleep 0.05; done; }
+		step full; seq 1000000; touch /tmp/written; step free`
+	id := accessMust(c.Submit(ctx, client.TaskSpec{Command: []string{"sh", "-c", script}, Constraints: nodetest.OnWorkers()}))(t).ID
+	inTask := func(command ...string) {
+		t.Helper()
+		nodetest.Eventually(t, func() error {
+			result, err := c.Exec(ctx, id, client.ExecRequest{Command: command}, nil)
+			if err == nil && result.ExitCode != 0 {
+				err = fmt.Errorf("%v: %+v", command, result)
+			}
+			return err
+		})
+	}
+	inTask("true")
+	free := fillDisk(t, worker.Config.Data, 1<<20)
+	inTask("touch", "/tmp/full")
+	inTask("test", "-e", "/tmp/written")
+	free()
+	_, _ = c.Exec(ctx, id, client.ExecRequest{Command: []string{"touch", "/tmp/free"}}, nil) // the task may end before the response
+
+	task := accessMust(c.Wait(ctx, id))(t)
+	log := accessMust(blobRead(c.Output(ctx, id, client.OutputOptions{})))(t)
+	if lines := bytes.Count(log, []byte("\n")); task.State != "succeeded" || task.Lost != 1 || lines != 1_000_001 {
+		t.Errorf("it has %s after %d losses, with %d lines: %s", task.State, task.Lost, lines, task.Result.Message)
 	}
 }
 

@@ -19,7 +19,7 @@
 // node deletes those whose output the cluster has deleted.
 // The running attempts of a namespace have a share of the bytes.
 // What does not fit (a limit, a full disk, an I/O error) is dropped, and the
-// attempt's output says that it is truncated; the task never notices and the
+// attempt's output says that it is truncated; the command never notices and the
 // node never fails because of it. The archive of a folder is kept whole or not at
 // all. One may take a quarter of the room and all of them half: a new one drives
 // out old ones before anything else.

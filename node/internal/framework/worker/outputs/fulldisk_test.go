@@ -2,6 +2,7 @@ package outputs
 
 import (
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 )
@@ -18,8 +19,27 @@ func TestSummarySaysWhyOutputWasDropped(t *testing.T) {
 	} {
 		o := create(t, open(t, c.cfg), 1, c.limit)
 		put(t, o.Stdout(), strings.Repeat("x", 1500))
-		if sum := o.Finish(); !sum.Truncated || sum.StdoutWhole || sum.Problem != c.want {
+		if sum := o.Finish(); !sum.Truncated || sum.StdoutWhole || sum.Problem != c.want || sum.DiskFailed != (c.cfg.Space != nil) || sum.CrowdedOut {
 			t.Errorf("truncated %t for %q, stdout whole %t, want %q", sum.Truncated, sum.Problem, sum.StdoutWhole, c.want)
 		}
+	}
+}
+
+func TestDiskThatWasFullForAMomentIsRemembered(t *testing.T) {
+	var full atomic.Bool
+	space := func(int64) error {
+		if full.Load() {
+			return syscall.ENOSPC
+		}
+		return nil
+	}
+	o := create(t, open(t, Config{Space: space}), 1, 0)
+	for _, isFull := range []bool{false, true, false} {
+		full.Store(isFull)
+		put(t, o.Stdout(), "line\n")
+		o.(*recorder).flushNow()
+	}
+	if sum := o.Finish(); !sum.DiskFailed || sum.StdoutBytes != 5 {
+		t.Errorf("%+v", sum)
 	}
 }

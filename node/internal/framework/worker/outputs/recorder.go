@@ -56,6 +56,7 @@ type recorder struct {
 	truncated bool
 	exceeded  func() // called once, when more comes than the limit; nil is nothing to call
 	failed    bool   // the disk or the folder's bound, not the limit
+	crowded   bool   // with failed: the folder's bound or the namespace's share, not the disk
 	problem   string // why output was dropped, unless for the spec's limit
 	finished  bool
 	flush     *time.Timer
@@ -235,6 +236,8 @@ func (r *recorder) fail(stream Stream, err error) {
 		return
 	}
 	r.failed, r.problem = true, err.Error()
+	_, overShare := errors.AsType[*share.FullError](err)
+	r.crowded = overShare || errors.Is(err, errDirectoryFull)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		r.problem = "the node's disk is full"
 	}
@@ -285,6 +288,7 @@ func (r *recorder) Finish() worker.OutputSummary {
 		r.told()
 	}
 	sum := worker.OutputSummary{StdoutBytes: r.kept[Stdout], StderrBytes: r.kept[Stderr], Tail: r.tail.bytes(), Truncated: r.truncated, Problem: r.problem}
+	sum.DiskFailed, sum.CrowdedOut = r.failed && !r.crowded, r.crowded
 	out := &r.bounds[Stdout]
 	sum.StdoutWhole = out.came <= out.limit && r.kept[Stdout] == out.came
 	written, archive := r.written, int64(0)

@@ -26,7 +26,7 @@ func TestRunningOutputsHaveAShare(t *testing.T) {
 	if sum := write("other", 15).Finish(); sum.Truncated {
 		t.Errorf("another namespace's output was cut: %s", sum.Problem)
 	}
-	if sum := hogs[2].Finish(); !strings.Contains(sum.Problem, "share") {
+	if sum := hogs[2].Finish(); !strings.Contains(sum.Problem, "share") || !sum.CrowdedOut || sum.DiskFailed {
 		t.Errorf("the last of the flood kept %d bytes: %q", sum.StdoutBytes, sum.Problem)
 	}
 	hogs[0].Finish()

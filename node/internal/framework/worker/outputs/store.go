@@ -53,6 +53,8 @@ var (
 	ErrCutShort = errors.New("the output is cut short: the node or its disk stopped while the task was writing")
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("the outputs directory is closed")
+
+	errDirectoryFull = errors.New("the output directory is full")
 )
 
 // Config is what a Store needs. Dir and Key are required.
@@ -334,7 +336,7 @@ func (s *Store) reserve(n int64) error {
 		s.sweep(n)
 	}
 	if s.bytes+n > s.cfg.MaxBytes {
-		return fmt.Errorf("the output directory is full (%d bytes)", s.cfg.MaxBytes)
+		return fmt.Errorf("%w (%d bytes)", errDirectoryFull, s.cfg.MaxBytes)
 	}
 	s.bytes += n
 	return nil
