@@ -45,8 +45,8 @@ type oddRows struct {
 
 var (
 	// oddLines need not have a value for each column, and oddValues must.
-	oddLines  = []oddRows{{"a count of rows", findRowCount}}
-	oddValues = []oddRows{{"a line under the header", findRuler}, {"a comment", findComments}, {"units", findUnits}, {"a total", findTotals}}
+	oddLines  = []oddRows{{"a count of rows", findRowCount}, {"a line under the header", findRuler}}
+	oddValues = []oddRows{{"a comment", findComments}, {"units", findUnits}, {"a total", findTotals}}
 	// oddStarts are looked for only in a table without a header, where nothing marks the first row.
 	oddStarts = []oddRows{{"a title", findTitle}}
 )

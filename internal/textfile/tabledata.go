@@ -16,6 +16,8 @@ var (
 	digits = lazyregexp.New(`\d+`)
 	// timeOrPath matches a date, a time of day, a URL or a path.
 	timeOrPath = lazyregexp.New(`^(\d{4}[-/]\d\d?[-/]\d\d?([T ]\d.*)?|\d\d?[./-]\d\d?[./-]\d{2,4}( \d.*)?|\d\d?:\d\d(:\d\d)?|\w+://.*|[~.]{0,2}/\w.*|\S+/\S+\.\w+)$`)
+	// identifier matches a version, an e-mail address or a hash.
+	identifier = lazyregexp.New(`^(v?\d+(\.\d+){2,}|[\w.+-]+@[\w-]+\.[\w.-]*\pL{2}|[0-9a-f]{32,})$`)
 	// otherFormat matches the start of JSON, Python's values, XML, YAML, a table with a frame, and a comment of C.
 	otherFormat = lazyregexp.New(`^\s*([\[{(]\s*($|["'\[{])|[\[(]-?[\d.]+[,\])]|<[?!/\pL].*>|---|[-*] \S|\+--|//|/\*)`)
 	// otherList adds, for a single column: FASTA, FASTQ, an INI section, and a setting.
@@ -76,7 +78,7 @@ func isData(value string) bool {
 			numbers++
 		}
 	}
-	return numbers > 1 || numbers == 1 && len(words) == 1 || timeOrPath().MatchString(value)
+	return numbers > 1 || numbers == 1 && len(words) == 1 || timeOrPath().MatchString(value) || identifier().MatchString(value)
 }
 
 // resembles reports whether a name equals one of its column's values but for digits, as s1 does s2, or has their file extension.

@@ -99,6 +99,9 @@ func TestCountOfRowsIsAnOddRow(t *testing.T) {
 		{two, "line 3: it looks like a count of rows"},
 		{none, "line 2: it looks like a count of rows"},
 		{" id \n----\n a\n", "line 2: it looks like a line under the header"},
+		{" id | name \n----+------\n  1 | ant\n  2 | bee\n", "line 2: it looks like a line under the header"},
+		{"numpy,1.26.4\nscipy,1.9\n", likeData},
+		{"ann,ann@example.org\nbo,bo@example.com\n", likeData},
 		{"| id | n |\n|---|---|\n| a | 1 |\n", "line 2: it looks like a line under the header"},
 		{"note\nfine\n(3 repeats)\n", `["note"] ["fine"] ["(3 repeats)"]`},
 	})
