@@ -126,6 +126,7 @@ var dataDirUsers = map[string][]string{
 	"hostgroups": {"uid-holders.json"},
 	"hostmounts": {"mount-points"},
 	"grade":      nil, // a temporary CA
+	"programs":   nil, // it only leaves the directory out of a digest
 	"workdir":    nil, // files without a name
 }
 
