@@ -7,4 +7,4 @@ import "os"
 // pipeHasData assumes that a pipe holds data, where it cannot be polled.
 func pipeHasData(*os.File) bool { return true }
 
-func isFedBySibling(os.FileInfo) bool { return false }
+func isFedByRelative(os.FileInfo) bool { return false }

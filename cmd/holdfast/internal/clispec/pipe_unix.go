@@ -3,23 +3,33 @@
 package clispec
 
 import (
-	"fmt"
 	"os"
+	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 )
 
-// isFedBySibling reports whether another child of this process's parent writes to a pipe, as in a shell's
-// pipeline. Only Linux tells.
-func isFedBySibling(pipe os.FileInfo) bool {
-	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", os.Getppid()))
-	for pid := range strings.FieldsSeq(string(children)) {
-		if stdout, err := os.Stat("/proc/" + pid + "/fd/1"); err == nil && os.SameFile(stdout, pipe) {
+// isFedByRelative reports whether a process writes to a pipe as in a shell's pipeline. That is a child of
+// this process, of the wrappers that have passed the pipe on, or of their shell. Only Linux tells.
+func isFedByRelative(pipe os.FileInfo) bool {
+	has := func(pid, fd string) bool {
+		info, err := os.Stat("/proc/" + pid + "/fd/" + fd)
+		return err == nil && os.SameFile(info, pipe)
+	}
+	for pid := strconv.Itoa(os.Getpid()); ; {
+		children, _ := os.ReadFile("/proc/" + pid + "/task/" + pid + "/children")
+		if slices.ContainsFunc(strings.Fields(string(children)), func(child string) bool { return has(child, "1") }) {
 			return true
 		}
+		if !has(pid, "0") {
+			return false
+		}
+		status, _ := os.ReadFile("/proc/" + pid + "/status") // without it, the next round ends the search
+		_, rest, _ := strings.Cut(string(status), "\nPPid:\t")
+		pid, _, _ = strings.Cut(rest, "\n")
 	}
-	return false
 }
 
 // pipeHasData reports whether a pipe holds unread data. ssh and CI runners give

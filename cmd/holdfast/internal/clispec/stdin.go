@@ -123,7 +123,7 @@ func hasInput(stdin io.Reader) bool {
 		return err == nil && offset < info.Size()
 	}
 	// In this order, a writer that exits meanwhile is not missed.
-	return info.Mode()&fs.ModeNamedPipe != 0 && (isFedBySibling(info) || pipeHasData(f))
+	return info.Mode()&fs.ModeNamedPipe != 0 && (isFedByRelative(info) || pipeHasData(f))
 }
 
 // unread returns all of standard input after its head was read. For a regular file that is

@@ -97,7 +97,7 @@ func TestSilentWriterOfAPipelineCountsAsInput(t *testing.T) {
 	}
 	// The writer sends no data. It has its pipe before the test starts, and lives until the test has ended.
 	const script = `mkfifo ready done
-		{ : >ready; read -r _ <done || true; } | { : <ready; exec "$0" -test.run="^$1\$" 3>done; }`
+		{ : >ready; read -r _ <done || true; } | { : <ready; timeout 10m "$0" -test.run="^$1\$" 3>done; }`
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
