@@ -127,7 +127,13 @@ func (p *packer) locate(name string) string {
 // resolve follows the links in a path, unless they leave the root or loop. The
 // result need not exist.
 func (p *packer) resolve(name string) (resolved string, inside bool) {
-	return ResolveLinks(p.root.Readlink, p.Dirs, name)
+	return ResolveLinks(func(name string) (string, error) {
+		target, err := p.root.Readlink(name)
+		if p.Unalias != nil {
+			target = p.Unalias(target)
+		}
+		return target, err
+	}, p.Dirs, name)
 }
 
 // ResolveLinks follows the links in a relative path, in a tree that programs see under the absolute paths

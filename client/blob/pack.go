@@ -48,6 +48,8 @@ type PackOptions struct {
 	// Dirs are the absolute paths under which programs see the root. Links into
 	// them become relative.
 	Dirs []string
+	// Unalias, if set, spells a link's target with one of Dirs, if another absolute path leads there too.
+	Unalias func(target string) string
 	// FollowLinks stores the targets of links that lead out of the root. It is only
 	// for a directory that the caller trusts.
 	FollowLinks bool

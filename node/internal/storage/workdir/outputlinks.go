@@ -41,7 +41,7 @@ func (j *linkJudge) loss(skipped error) error {
 	if !ok {
 		return nil
 	}
-	target, isLink := destination(j.root, entry.Name)
+	target, isLink := j.destination(entry.Name)
 	isEmptyOutput := slices.Contains(j.outputs, entry.Name) && !withinAny(target, programDirs)
 	if isLink && (isEmptyOutput || j.leadsToData(entry.Name, target)) {
 		return safetar.Refuse(entry.Name, "a link to %.100q, which is not among them: put a copy in its place, as with cp -L, or remove it", target)
@@ -49,14 +49,25 @@ func (j *linkJudge) loss(skipped error) error {
 	return nil
 }
 
+// unalias follows the spec's own links, which lead into the working directory.
+func (j *linkJudge) unalias(target string) string {
+	for _, link := range j.spec.Links {
+		if blob.Within(target, link.Path) {
+			return path.Join(Path, link.Name) + target[len(link.Path):]
+		}
+	}
+	return target
+}
+
 // destination returns the absolute path in the sandbox to which a link leads, through any others in the working directory.
-func destination(root *os.Root, name string) (_ string, isLink bool) {
+func (j *linkJudge) destination(name string) (_ string, isLink bool) {
 	readlink := func(inSandbox string) (string, error) {
 		inWork, inside := strings.CutPrefix("/"+inSandbox, Path+"/")
 		if !inside {
 			return "", fs.ErrNotExist
 		}
-		return root.Readlink(inWork)
+		target, err := j.root.Readlink(inWork)
+		return j.unalias(target), err
 	}
 	dir, _ := blob.ResolveLinks(readlink, []string{""}, path.Join(Path[1:], path.Dir(name)))
 	target, err := readlink(path.Join(dir, path.Base(name)))

@@ -124,7 +124,7 @@ func (o *outputFiles) options() blob.PackOptions {
 		}
 	}
 	return blob.PackOptions{
-		Paths: o.found, MaxBytes: o.maxBytes, Unsafe: skip, Lost: o.lost.Add, Dirs: []string{Path},
+		Paths: o.found, MaxBytes: o.maxBytes, Unsafe: skip, Lost: o.lost.Add, Dirs: []string{Path}, Unalias: o.links.unalias,
 		Times: true, AnyName: true, Sparse: true, Portable: true, Ignore: o.leavesOut, Rename: underMemberDir(o.gang),
 	}
 }
