@@ -22,6 +22,9 @@ import (
 // unchanged. See also UploadOptions.ForTasks.
 const IgnoreFile = ".holdfastignore"
 
+// FailedDir is where the CLI puts the outputs of failed tasks. An upload leaves out every directory of that name.
+const FailedDir = ".holdfast-failed"
+
 // Input is a file or directory in a task's working directory. It has exactly one of
 // Path, URL, Blob and Task.
 type Input struct {
@@ -167,6 +170,9 @@ func packDirectory(w io.Writer, dir string, follow bool, rules directoryRules) e
 	var skipped, refused blob.Skipped
 	o := blob.PackOptions{Times: true, FollowLinks: follow, AnyName: true, Dirs: []string{abs, cmp.Or(real, abs)}, Unsafe: refused.Add}
 	o.Ignore = func(name string, isDir bool) bool {
+		if isDir && path.Base(name) == FailedDir {
+			return true
+		}
 		if rules.found != nil && !isDir {
 			rules.found.noteFile(abs, name, follow, tree, list)
 		}

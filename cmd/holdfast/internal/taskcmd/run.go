@@ -33,7 +33,7 @@ The command is then optional, and follows the image's entrypoint, as in Docker.
 
 --input uploads local files into the working directory. If the task succeeds,
 each --output is copied to the same path here, replacing files of the same name.
-Those of a task that fails go to the new directory TASK-failed. With --output-to,
+Those of a task that fails go to .holdfast-failed/TASK. With --output-to,
 the outputs go to a bucket instead.
 
 A file that is redirected with < becomes the task's standard input. A pipe needs

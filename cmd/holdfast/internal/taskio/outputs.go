@@ -55,10 +55,11 @@ const (
 )
 
 // copyAside downloads the outputs of a failed task into a new directory, where they neither
-// replace good ones nor pass for them. Its own failure does not change the exit code.
+// replace good ones nor pass for them. That is hidden from test runners, git and uploads.
+// A failure of the download does not change the exit code.
 func copyAside(ctx context.Context, a *cli.App, cl *client.Client, id string, archive client.Blob, spec *client.TaskSpec) {
 	if archive.Size <= maxAsideBytes && spec.OutputTo == "" && filepath.IsLocal(id) {
-		dir, err := downloadAside(ctx, a, cl, id+"-failed", archive, spec)
+		dir, err := downloadAside(ctx, a, cl, filepath.Join(client.FailedDir, id), archive, spec)
 		if err == nil && dir != "" {
 			a.Note("the outputs that task %s left are in %s", id, dir)
 		}
@@ -72,6 +73,9 @@ func copyAside(ctx context.Context, a *cli.App, cl *client.Client, id string, ar
 
 // downloadAside returns the directory that it has made, or "" if there are no files.
 func downloadAside(ctx context.Context, a *cli.App, cl *client.Client, name string, archive client.Blob, spec *client.TaskSpec) (dir string, err error) {
+	if os.Mkdir(client.FailedDir, 0o777) == nil { // the next step reports a failure
+		_ = os.WriteFile(filepath.Join(client.FailedDir, ".gitignore"), []byte("*\n"), 0o666)
+	}
 	dir, err = name, os.Mkdir(name, 0o777)
 	for n := 2; errors.Is(err, fs.ErrExist) && n <= maxAsideDirs; n++ { // as from another cluster's task with this ID
 		dir = fmt.Sprintf("%s-%d", name, n)
