@@ -79,6 +79,7 @@ func TestColumnsNameATableWithoutAHeader(t *testing.T) {
 		{"# peaks\n\nchr1,100,200\nchr2,5,90", regions},
 		{"chr1  100 200\nchr2  5   90\n", regions},
 		{"chr1;1,5;2\n", `["chrom" "start" "end"] ["chr1" "1,5" "2"]`},
+		{"chr1\t100,150\t200,250\n", `["chrom" "start" "end"] ["chr1" "100,150" "200,250"]`},
 		{"chr1\t100\t200\t+\n", "line 1: it has 4 value(s), but --columns (columns) names 3"},
 		{bed + "chr3\t1\n", "line 3: it has 2 value(s)"},
 		{"Chrom\tStart\tEnd\n" + bed, "line 1: it is a header"},
