@@ -51,6 +51,21 @@ func TestRefusalIsBlamedOnTheLimitThatWasHit(t *testing.T) {
 	}
 }
 
+func TestCommandIsNotBlamedForAnEarlierRefusal(t *testing.T) {
+	d := group(t, 2, []string{PIDs}, "pids.max=100", "pids.peak=100", "pids.events=max 3")
+	g := &Group{dirs: []groupDir{d}}
+	w := new(Manager).WatchRefusals(g)
+	if got := w.Refusal(g); got != (Refusal{}) {
+		t.Errorf("without a new refusal: %+v", got)
+	}
+	if err := os.WriteFile(filepath.Join(d.path, "pids.events"), []byte("max 4"), 0); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := w.Refusal(g), (Refusal{Own: true, Max: 100}); got != want {
+		t.Errorf("after a new refusal: %+v, want %+v", got, want)
+	}
+}
+
 func TestPeakThatCannotBeResetIsMarkedAsEarlier(t *testing.T) {
 	d := group(t, 2, Required, peakV2+"=9000")
 	g := &Group{dirs: []groupDir{d}}
