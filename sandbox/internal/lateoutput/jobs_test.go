@@ -48,7 +48,7 @@ func leave(t *testing.T, socket syscall.Conn, script string, ready ...string) le
 	shell := exec.CommandContext(t.Context(), "bash", "-c", jobFunctions+script)
 	shell.Dir = t.TempDir()
 	shell.ExtraFiles = []*os.File{file, never}
-	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // as in a sandbox; otherwise the kernel may hang up on stopped jobs
 	if err := shell.Run(); err != nil {
 		t.Fatal(err)
 	}
