@@ -58,8 +58,12 @@ func (s *Flags) AdoptStdin(f *pflag.FlagSet, t *client.TaskSpec, stdin io.Reader
 // namesStdin reports whether a flag says what standard input is for.
 func namesStdin(f *pflag.FlagSet) (names bool) {
 	f.Visit(func(flag *pflag.Flag) {
-		value := flag.Value.String()
-		names = names || flag.Name == "stdin" || value == "-" || strings.Contains(value, "/dev/stdin") || strings.Contains(value, "/fd/0")
+		switch value := flag.Value.String(); flag.Name {
+		case "stdin":
+			names = true
+		case "each-line", "each-row", "input", "secret": // these read a local file
+			names = names || value == "-" || strings.Contains(value, "/dev/stdin") || strings.Contains(value, "/fd/0")
+		}
 	})
 	return names
 }

@@ -50,17 +50,18 @@ func TestStdinWithoutAFlag(t *testing.T) {
 		sent     string
 		withheld bool
 	}{
-		"a file":                {stdin: openWith(t, "a\nb\n", os.O_RDONLY, 0), sent: "a\nb\n"},
-		"a long file":           {stdin: openWith(t, long, os.O_RDONLY, 0), sent: long},
-		"an empty file":         {stdin: openWith(t, "", os.O_RDONLY, 0)},
-		"the rest of a file":    {stdin: openWith(t, "a\nb\n", os.O_RDONLY, 2), withheld: true},
-		"the end of a file":     {stdin: openWith(t, "a\n", os.O_RDONLY, 2)},
-		"a file to write to":    {stdin: openWith(t, "a\n", os.O_WRONLY, 0), withheld: true},
-		"a declined file":       {stdin: openWith(t, "a\n", os.O_RDONLY, 0), flags: []string{"--stdin=false"}},
-		"a secret's file":       {stdin: openWith(t, "a\n", os.O_RDONLY, 0), flags: []string{"--secret", "key=/dev/stdin"}},
-		"a pipe with data":      {stdin: pipeWith(t, "a\n", true), withheld: true},
-		"a pipe at its end":     {stdin: pipeWith(t, "", true)},
-		"the idle pipe of sshd": {stdin: pipeWith(t, "", false)},
+		"a file":                  {stdin: openWith(t, "a\nb\n", os.O_RDONLY, 0), sent: "a\nb\n"},
+		"a long file":             {stdin: openWith(t, long, os.O_RDONLY, 0), sent: long},
+		"an empty file":           {stdin: openWith(t, "", os.O_RDONLY, 0)},
+		"the rest of a file":      {stdin: openWith(t, "a\nb\n", os.O_RDONLY, 2), withheld: true},
+		"the end of a file":       {stdin: openWith(t, "a\n", os.O_RDONLY, 2)},
+		"a file to write to":      {stdin: openWith(t, "a\n", os.O_WRONLY, 0), withheld: true},
+		"a declined file":         {stdin: openWith(t, "a\n", os.O_RDONLY, 0), flags: []string{"--stdin=false"}},
+		"a secret's file":         {stdin: openWith(t, "a\n", os.O_RDONLY, 0), flags: []string{"--secret", "key=/dev/stdin"}},
+		"a variable for the task": {stdin: openWith(t, "a\n", os.O_RDONLY, 0), flags: []string{"--env", "IN=/dev/stdin"}, sent: "a\n"},
+		"a pipe with data":        {stdin: pipeWith(t, "a\n", true), withheld: true},
+		"a pipe at its end":       {stdin: pipeWith(t, "", true)},
+		"the idle pipe of sshd":   {stdin: pipeWith(t, "", false)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var flags Flags
